@@ -26,6 +26,7 @@ mod nats_py;
 mod openapi;
 #[cfg(target_os = "linux")]
 mod operator;
+mod otlp;
 mod phoenix_js;
 mod pipelines;
 mod program;

@@ -1,23 +1,27 @@
 //! The log shippers of the page "Logs and health of a fleet", with its configurations.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
-use bellwether_tests::deadline::patiently;
+use bellwether_tests::deadline::{patiently, under_load};
 use bellwether_tests::environment::skip;
-use bellwether_tests::program::find_built;
+use bellwether_tests::program::{find_built, signal};
 use bellwether_tests::{Lab, Process};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::Value;
 use tokio::net::UnixDatagram;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use crate::program::target;
 
 const PAGE: &str = include_str!("../../../../crates/manual/operations/fleet.md");
 /// Has characters that JSON must escape.
 const LINE: &str = r#"disk "a\b" is full"#;
+/// Records while the node is stopped: more than a pipe and the default queue of an action of rsyslog hold.
+const BACKLOG: usize = 5000;
 
 /// The example of the page that begins with this text, for this node.
-fn example(begin: &str, node: &Process) -> String {
+pub(crate) fn example(begin: &str, node: &Process) -> String {
     let (_, rest) = PAGE.split_once(begin).expect("the page has the example");
     let (example, _) = rest.split_once("```").expect("it ends");
     let program = find_built("bellwether");
@@ -46,43 +50,86 @@ fn unpacked(program: &str) -> Option<(Command, PathBuf)> {
     Some((command, libraries))
 }
 
-/// Starts a shipper, and logs to its socket until the line arrives as a field of a message's JSON.
-async fn expect_line(node: &Process, mut shipper: Command, socket: &Path, (topics, field): (&str, &str)) {
-    let mut messages = node.client().await.open(&format!("pattern=logging/{topics}")).await;
-    let shipper = shipper
-        .env("BELLWETHER_NODE", node.url())
-        // Child processes inherit this variable, so the test can find them.
-        .env("SHIPPER_SOCKET", socket)
-        .stdin(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the shipper starts");
-    let logging = patiently("the line to arrive", async || {
-        let _ = UnixDatagram::unbound()
-            .expect("a socket")
-            .send_to(format!("<11>shop: {LINE}").as_bytes(), socket)
-            .await;
-        false
-    });
-    let receiving =
-        async { while messages.next_json().await["payload"][field].as_str().map(str::trim) != Some(LINE) {} };
-    tokio::select! {
-        () = logging => {}
-        () = receiving => {}
+/// A program that ends with its test, together with the programs that it has started.
+struct Running(Child);
+
+impl Running {
+    fn start(command: &mut Command, node: &Process) -> Self {
+        Self(
+            command
+                .env("BELLWETHER_NODE", node.url())
+                .process_group(0)
+                .spawn()
+                .expect("it starts"),
+        )
     }
-    drop(shipper);
-    // A `pub --lines` with an unanswered line would wait for its node to come back, and outlive the test.
-    let variable = format!("SHIPPER_SOCKET={}", socket.display());
-    patiently("the programs of the shipper to end", async || {
-        !is_in_any_environment(&variable)
-    })
-    .await;
+
+    async fn stop(mut self) {
+        signal(&self.0, Signal::TERM);
+        assert!(under_load("the stop", self.0.wait()).await.expect("it ends").success());
+    }
 }
 
-fn is_in_any_environment(variable: &str) -> bool {
-    let processes = std::fs::read_dir("/proc").expect("this is Linux").flatten();
-    let mut environments = processes.filter_map(|process| std::fs::read(process.path().join("environ")).ok());
-    environments.any(|environment| String::from_utf8_lossy(&environment).contains(variable))
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+async fn start_again(lab: &Lab, stopped: &Process) -> Process {
+    lab.node("a").http(stopped.http()).start().await
+}
+
+async fn send(socket: &Path, record: &str) {
+    let sender = UnixDatagram::unbound().expect("a socket");
+    patiently("the socket", async || sender.connect(socket).is_ok()).await;
+    under_load("logging", sender.send(record.as_bytes()))
+        .await
+        .expect("it is logged");
+}
+
+/// The texts of the first records of the program `shop` at a node. Their topic must name this host.
+async fn received(node: &Process, [topic, program, text]: [&str; 3], count: usize) -> Vec<String> {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("this is Linux");
+    let mut lines = node
+        .client()
+        .await
+        .open(&format!("pattern=logging/{topic}:*&from=earliest"))
+        .await;
+    let mut texts = Vec::new();
+    let receiving = async {
+        while texts.len() < count {
+            let message: Value =
+                serde_json::from_str(&lines.next_without_deadline().await.expect("a line")).expect("JSON");
+            if message["payload"][program] == "shop" {
+                assert_eq!(message["topic"], format!("{topic}:{}", host.trim()));
+                texts.push(message["payload"][text].as_str().expect("a text").trim().to_owned());
+            }
+        }
+    };
+    under_load("the records", receiving).await;
+    texts
+}
+
+/// Starts a shipper before its node, as at a boot, and then stops the node for many records. The shipper listens at
+/// `log.sock`, and also writes to `local.log`.
+async fn expect_all_records(lab: &Lab, mut node: Process, mut shipper: Command, fields: [&str; 3]) {
+    let (mut running, mut logged) = (None, 0);
+    for count in [3, BACKLOG] {
+        node.terminate().await;
+        running.get_or_insert_with(|| Running::start(&mut shipper, &node));
+        let texts = BTreeSet::from_iter((logged..logged + count).map(|number| format!("{LINE} {number}")));
+        for text in &texts {
+            send(&lab.folder().join("log.sock"), &format!("<11>shop: {text}")).await;
+        }
+        logged += count;
+        let local = || std::fs::read_to_string(lab.folder().join("local.log")).unwrap_or_default();
+        patiently("the host's own log", async || local().matches(LINE).count() == logged).await;
+        node = start_again(lab, &node).await;
+        assert_eq!(BTreeSet::from_iter(received(&node, fields, count).await), texts);
+    }
 }
 
 #[tokio::test]
@@ -91,12 +138,13 @@ async fn syslog_ng_sends_batches_to_the_path_of_a_topic() {
         return;
     };
     let lab = Lab::default();
-    let (node, socket) = (lab.node("a").start().await, lab.folder().join("log.sock"));
-    let source = format!(
-        "@version: current\nsource s_src {{ unix-dgram(\"{}\"); }};\n",
-        socket.display()
+    let (node, folder) = (lab.node("a").start().await, lab.folder().display());
+    let recipe = example("```syslog-ng\n", &node).replace("disk-buffer(", &format!("disk-buffer(dir('{folder}') "));
+    let config = format!(
+        "@version: current\nsource s_src {{ unix-dgram('{folder}/log.sock'); }};\n{recipe}\
+         log {{ source(s_src); destination {{ file('{folder}/local.log'); }}; }};\n"
     );
-    let config = lab.write("syslog-ng.conf", &(source + &example("```syslog-ng\n", &node)));
+    let config = lab.write("syslog-ng.conf", &config);
     let versions = libraries
         .join("syslog-ng")
         .read_dir()
@@ -111,7 +159,7 @@ async fn syslog_ng_sends_batches_to_the_path_of_a_topic() {
     for option in ["persist-file", "pidfile", "control"] {
         shipper.arg(format!("--{option}")).arg(lab.folder().join(option));
     }
-    expect_line(&node, shipper, &socket, ("syslog:*", "MESSAGE")).await;
+    expect_all_records(&lab, node, shipper, ["syslog", "PROGRAM", "MESSAGE"]).await;
 }
 
 #[tokio::test]
@@ -120,42 +168,94 @@ async fn rsyslog_writes_to_the_command() {
         return;
     };
     let lab = Lab::default();
-    let (node, socket) = (lab.node("a").start().await, lab.folder().join("log.sock"));
-    let source = format!(
-        "module(load=\"imuxsock\" SysSock.Use=\"off\")\ninput(type=\"imuxsock\" Socket=\"{}\")\n",
-        socket.display()
+    let (node, folder) = (lab.node("a").start().await, lab.folder().display());
+    // As in Debian, the files of `rsyslog.d` come before the rules for the local files.
+    let config = format!(
+        "global(workDirectory=\"{folder}\")\nmodule(load=\"imuxsock\" SysSock.Use=\"off\")\n\
+         input(type=\"imuxsock\" Socket=\"{folder}/log.sock\")\n{}*.* -{folder}/local.log\n",
+        example("```rsyslog\n", &node)
     );
-    let config = lab.write("rsyslog.conf", &(source + &example("```rsyslog\n", &node)));
+    let config = lab.write("rsyslog.conf", &config);
     let modules = libraries.join(format!("{}-linux-gnu/rsyslog", std::env::consts::ARCH));
     shipper.args(["-n", "-iNONE", "-f"]).arg(config).arg("-M").arg(modules);
-    expect_line(&node, shipper, &socket, ("syslog:*", "message")).await;
+    expect_all_records(&lab, node, shipper, ["syslog", "program", "message"]).await;
+}
+
+/// A command on a host whose journal is in the folder of the lab, after this number of boots.
+fn on_own_host(lab: &Lab, boot: u8, line: &str) -> Command {
+    let script = format!(
+        "mount --bind machine-id /etc/machine-id; mount --bind boot-{boot} /proc/sys/kernel/random/boot_id\n\
+         mount --no-mtab --bind log /var/log; mount --no-mtab --bind run /run; exec {line}"
+    );
+    let mut command = Command::new("unshare");
+    command
+        .args(["--mount", "sh", "-ec", &script])
+        .current_dir(lab.folder())
+        .env("STATE_DIRECTORY", lab.folder());
+    command
 }
 
 #[tokio::test]
-async fn journalctl_writes_to_the_command() {
+async fn the_journal_arrives_whole_and_once_over_a_stop_of_the_node_and_a_boot() {
     let may_mount = Command::new("unshare").args(["--mount", "true"]).status().await;
     if !Path::new("/lib/systemd/systemd-journald").exists() || !may_mount.is_ok_and(|status| status.success()) {
         return skip(format_args!("a journal of the test's own needs systemd and root"));
     }
     let lab = Lab::default();
-    let (node, run) = (lab.node("a").start().await, lab.folder().join("run"));
-    std::fs::create_dir_all(run.join("systemd/journal")).unwrap();
-    // A journal of its own, in namespaces that end with their first process.
-    let script = format!(
-        "mount --bind {} /run; mount -t tmpfs none /var/log; /lib/systemd/systemd-journald &\n\
-         until [ -S /run/systemd/journal/dev-log ] && [ -d /run/log/journal ]; do sleep 0.1; done; sleep 1\n\
-         PATH={}:$PATH; journalctl{}",
-        run.display(),
-        find_built("bellwether").parent().unwrap().display(),
-        example("```sh\njournalctl", &node)
+    for folder in ["log/journal", "run/systemd/journald.conf.d"] {
+        std::fs::create_dir_all(lab.folder().join(folder)).unwrap();
+    }
+    lab.write(
+        "run/systemd/journald.conf.d/own.conf",
+        "[Journal]\nReadKMsg=no\nAudit=\nForwardToWall=no\n",
     );
-    let mut shipper = Command::new("unshare");
-    shipper.args(["--mount", "--pid", "--mount-proc", "--kill-child", "sh", "-c", &script]);
-    expect_line(
-        &node,
-        shipper,
-        &run.join("systemd/journal/dev-log"),
-        ("journal:*", "MESSAGE"),
-    )
-    .await;
+    lab.write("machine-id", &format!("{:032}\n", 7));
+    for boot in [1, 2] {
+        lab.write(
+            &format!("boot-{boot}"),
+            &format!("00000000-0000-4000-8000-{boot:012}\n"),
+        );
+    }
+    let config = lab.write("node.toml", "[instances.logging]\nmax_payload_bytes = 50000");
+    let mut node = lab.node("a").config(&config).start().await;
+    let journald =
+        |boot, node: &Process| Running::start(&mut on_own_host(&lab, boot, "/lib/systemd/systemd-journald"), node);
+    let line = format!("{} pub --journal", find_built("bellwether").display());
+    let shipper = |boot, node: &Process| Running::start(&mut on_own_host(&lab, boot, &line), node);
+    let socket = lab.folder().join("run/systemd/journal/socket");
+    let log = async |boot, text: &str| {
+        send(&socket, &format!("SYSLOG_IDENTIFIER=shop\nMESSAGE={text}\n")).await;
+        assert!(
+            on_own_host(&lab, boot, "journalctl --sync")
+                .status()
+                .await
+                .unwrap()
+                .success()
+        );
+    };
+    let fields = ["journal", "SYSLOG_IDENTIFIER", "MESSAGE"];
+
+    let journal = journald(1, &node);
+    let texts = [LINE.repeat(1000), format!("\x1b[31m{LINE}\x1b[0m"), "x".repeat(60_000)];
+    for text in &texts {
+        log(1, text).await;
+    }
+    let shipping = shipper(1, &node);
+    let arrived = received(&node, fields, 3).await;
+    assert_eq!(arrived[..2], texts[..2]);
+    assert!(arrived[2].ends_with("x… (43616 more bytes are in the journal)"));
+
+    node.terminate().await;
+    log(1, "without a node").await;
+    shipping.stop().await;
+    log(1, "at the shutdown").await;
+    journal.stop().await;
+    let _journal = journald(2, &node);
+    log(2, "at the boot").await;
+    let _shipping = shipper(2, &node);
+    let node = start_again(&lab, &node).await;
+    assert_eq!(
+        received(&node, fields, 3).await,
+        ["without a node", "at the shutdown", "at the boot"]
+    );
 }
