@@ -249,6 +249,14 @@ async fn the_journal_arrives_whole_and_once_over_a_stop_of_the_node_and_a_boot()
     log(1, "without a node").await;
     shipping.stop().await;
     log(1, "at the shutdown").await;
+    // Moves the records from memory to disk, which changes their cursors.
+    assert!(
+        on_own_host(&lab, 1, "journalctl --flush")
+            .status()
+            .await
+            .unwrap()
+            .success()
+    );
     journal.stop().await;
     let _journal = journald(2, &node);
     log(2, "at the boot").await;

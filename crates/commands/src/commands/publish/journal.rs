@@ -55,14 +55,21 @@ fn follow(cursor: Option<&str>) -> std::io::Result<(Child, Lines)> {
     // Without `--all`, fields beyond 4 KiB are `null`.
     command.args(["--follow", "--no-tail", "--all", "--output=json"]);
     match cursor {
-        // In some versions, `--follow` leaves out earlier boots, and `--after-cursor` skips a record if the cursor's is gone.
-        Some(cursor) => command.args(["--boot=all", "--cursor", cursor]),
+        // In some versions, `--follow` leaves out earlier boots unless it has `--merge`, and `--after-cursor` skips a record
+        // if the record of the cursor is gone.
+        Some(cursor) => command.args(["--merge", "--cursor", cursor]).args(own_machine()),
         None => command.arg("--boot"),
     };
     let (reader, writer) = std::io::pipe()?;
     command.env("SYSTEMD_COLORS", "0").stdin(Stdio::null()).stdout(writer);
     // In a group of its own, Ctrl-C does not end it before this command knows why.
     Ok((command.process_group(0).kill_on_drop(true).spawn()?, Lines::new(reader)))
+}
+
+/// A match that leaves out the journals of other machines, which `--merge` would add.
+fn own_machine() -> Option<String> {
+    let id = std::fs::read_to_string("/etc/machine-id").ok()?;
+    (id.trim().len() == 32).then(|| format!("_MACHINE_ID={}", id.trim()))
 }
 
 struct Shipper<'a> {
@@ -149,7 +156,7 @@ impl Shipper<'_> {
         let record = Record::parse(line);
         match self.expected_first.take_if(|_| record.cursor.is_some()) {
             None => {}
-            published if published == record.cursor => return None,
+            Some(published) if record.is_at(&published) => return None,
             Some(_) => print_warnings([
                 "the journal no longer has the last published record; records after it may have been deleted, too"
                     .to_owned(),

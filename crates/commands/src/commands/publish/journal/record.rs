@@ -42,6 +42,12 @@ impl Record {
             is_own_debug_line,
         }
     }
+
+    /// Whether a cursor names this record. Its part before the boot changes when journald moves the record from memory to disk.
+    pub(super) fn is_at(&self, cursor: &str) -> bool {
+        let lasting = &cursor[cursor.find(";b=").unwrap_or(0)..];
+        self.cursor.as_ref().is_some_and(|own| own.ends_with(lasting))
+    }
 }
 
 /// A record with only the beginnings of its long fields.
