@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bellwether::catalogue::log_record::decoded;
 use bytes::Bytes;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -63,17 +64,13 @@ pub(super) fn shortened(payload: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&fields).ok()
 }
 
-/// A field with colours, or with bytes that are no UTF-8, is a list of numbers. Such bytes are read as Latin-1.
+/// A field with colours, or with bytes that are no UTF-8, is a list of numbers.
 fn text_of(field: &RawValue) -> Option<String> {
     if !field.get().starts_with('[') {
         return serde_json::from_str(field.get()).ok();
     }
-    let mut text = String::new();
-    for chunk in serde_json::from_str::<Vec<u8>>(field.get()).ok()?.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().copied().map(char::from));
-    }
-    Some(text)
+    let bytes: Vec<u8> = serde_json::from_str(field.get()).ok()?;
+    Some(decoded(&bytes).into_owned())
 }
 
 #[cfg(test)]
