@@ -210,6 +210,7 @@ impl TunnelStream {
     pub(super) async fn serve(self, shared: &Arc<Shared>, tunnel: &Tunnel) -> io::Result<()> {
         socket::open_endpoints(shared)?;
         tracing::debug!(peer = %tunnel.far.source, role = ?tunnel.role, lane = ?tunnel.lane, "tunnel is open");
+        self.tls.get_ref().0.tune_for(tunnel.lane);
         let (reading, writing) = tokio::io::split(self.tls);
         let mut keyring = shared.keyring.subscribe();
         let distrusted = async {

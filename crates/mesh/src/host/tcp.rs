@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use bellwether_protocol::lane::Lane;
 use futures_core::future::BoxFuture;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -12,9 +13,28 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 const BACKLOG: u32 = 256;
 
 /// A TCP connection, real or simulated.
-pub trait TcpConnection: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait TcpConnection: AsyncRead + AsyncWrite + Send + Unpin {
+    /// Sets the options that suit the tunnel of a lane. Best effort: a tunnel also works without them.
+    fn tune_for(&self, _lane: Lane) {}
+}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> TcpConnection for T {}
+impl TcpConnection for TcpStream {
+    #[cfg(target_os = "linux")]
+    fn tune_for(&self, lane: Lane) {
+        /// Bytes that may wait unsent in the kernel, which would otherwise take megabytes.
+        const UNSENT_BYTES: u32 = 16 * 1024;
+        let socket = SockRef::from(self);
+        let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES);
+        let _ = match lane {
+            // BBR nearly stops for 200 ms every 10 s, and alerts would wait for that. Reno is always allowed.
+            Lane::Urgent => socket
+                .set_tcp_congestion(b"cubic")
+                .or_else(|_| socket.set_tcp_congestion(b"reno")),
+            // Cubic gets a tenth of a line that loses 1 % of its packets.
+            Lane::Events | Lane::Bulk => socket.set_tcp_congestion(b"bbr"),
+        };
+    }
+}
 
 /// A TCP port that listens until it is dropped.
 pub trait TcpPort: Send {
@@ -26,7 +46,7 @@ impl TcpPort for TcpListener {
     fn next(&mut self) -> BoxFuture<'_, io::Result<(Box<dyn TcpConnection>, SocketAddr)>> {
         Box::pin(async {
             let (stream, from) = self.accept().await?;
-            Ok((tuned(stream), from))
+            Ok((without_delay(stream), from))
         })
     }
 }
@@ -46,20 +66,11 @@ pub(super) fn listen(address: SocketAddr) -> io::Result<Box<dyn TcpPort>> {
 }
 
 pub(super) async fn connect(to: SocketAddr) -> io::Result<Box<dyn TcpConnection>> {
-    TcpStream::connect(to).await.map(tuned)
+    TcpStream::connect(to).await.map(without_delay)
 }
 
-/// Best effort: a tunnel also works without these options.
-fn tuned(stream: TcpStream) -> Box<dyn TcpConnection> {
+fn without_delay(stream: TcpStream) -> Box<dyn TcpConnection> {
+    // Fails only for a connection that is lost already.
     let _ = stream.set_nodelay(true);
-    #[cfg(target_os = "linux")]
-    {
-        /// Bytes that may wait unsent in the kernel, which would otherwise take megabytes.
-        const UNSENT_BYTES: u32 = 16 * 1024;
-        let socket = SockRef::from(&stream);
-        let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES);
-        // Cubic gets a tenth of a line that loses 1 % of its packets.
-        let _ = socket.set_tcp_congestion(b"bbr");
-    }
     Box::new(stream)
 }

@@ -161,6 +161,8 @@ struct End {
     timer: Pin<Box<Sleep>>,
 }
 
+impl TcpConnection for End {}
+
 impl AsyncRead for End {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Self {
