@@ -25,6 +25,18 @@ async fn log(node: &Process, numbers: Range<u32>) {
         .expect(0, &[]);
 }
 
+/// Whether a line of `writer` is on the disk of `holder`.
+fn has_copy(lab: &Lab, holder: &str, writer: &str, number: u32) -> bool {
+    let files = lab
+        .folder()
+        .join(holder)
+        .join("history/logging")
+        .join(writer)
+        .read_dir();
+    let mut contents = files.into_iter().flatten().flat_map(|file| std::fs::read(file?.path()));
+    contents.any(|bytes| String::from_utf8_lossy(&bytes).contains(&format!("{writer} {number}")))
+}
+
 fn text(line: &str) -> &str {
     line.rsplit("  ").next().unwrap()
 }
@@ -109,11 +121,7 @@ async fn files_and_copies_are_searched_and_only_the_named_hosts_are_missed() {
     wait_until_linked(&[&a, &b, &c]).await;
     log(&b, 500..502).await;
     log(&c, 0..500).await;
-    let has_last_line = |holder: &str| {
-        let files = lab.folder().join(holder).join("history/logging/c").read_dir();
-        let mut contents = files.into_iter().flatten().flat_map(|file| std::fs::read(file?.path()));
-        contents.any(|bytes| bytes.windows(5).any(|part| part == b"c 499"))
-    };
+    let has_last_line = |holder| has_copy(&lab, holder, "c", 499);
     until("the lines of c are copied", || has_last_line("a") || has_last_line("b")).await;
     c.kill().await;
     for node in [&a, &b] {
@@ -134,6 +142,22 @@ async fn files_and_copies_are_searched_and_only_the_named_hosts_are_missed() {
         tail.expect(code, &[]);
         assert_eq!(tail.stdout.is_empty(), origin == "a", "{tail:?}");
     }
+}
+
+#[tokio::test]
+async fn a_host_that_cannot_write_its_history_is_read_from_its_copy_and_its_memory() {
+    let lab = Lab::default();
+    std::fs::create_dir_all(lab.folder().join("b/history/logging")).unwrap();
+    lab.write("b/history/logging/b", "a file in place of the folder");
+    let config = lab.write("b.toml", "[instances.logging]\nbacklog_messages = 100\n");
+    let a = lab.node("a").start().await;
+    let b = lab.node("b").config(&config).seed(a.mesh()).start().await;
+    wait_until_linked(&[&a, &b]).await;
+    log(&b, 0..90).await;
+    until("the lines are copied", || has_copy(&lab, "a", "b", 89)).await;
+    log(&b, 90..178).await;
+    finds(&a, "-g 77", "b 77, b 177").await;
+    finds(&b, "-n 1", "b 177").await;
 }
 
 #[tokio::test]

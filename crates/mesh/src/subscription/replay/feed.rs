@@ -69,6 +69,10 @@ impl Feed {
         };
     }
 
+    pub(super) fn is_from_pieces(&self) -> bool {
+        matches!(self.parts, Parts::Pieces(_))
+    }
+
     /// Waits until it is known which feed is read.
     pub(super) async fn begun(&mut self) -> Result<(), ReplayError> {
         match self.reading {

@@ -143,7 +143,15 @@ impl ReplayTask<'_> {
     /// its end and the next epoch.
     async fn fill(&mut self, feed: &mut Feed, through: u64) -> Result<(), Unsubscribed> {
         while feed.ready.is_empty() && !feed.has_failed && !feed.is_over {
-            if feed.is_complete {
+            if feed.is_complete
+                && let Some(start) = self.start_after_pieces(feed)
+            {
+                self.positions.set(&feed.source, start);
+                let Some(rest) = self.open_at_source(&feed.source, start, through).await else {
+                    break;
+                };
+                feed.continue_with(rest);
+            } else if feed.is_complete {
                 let Some(past) = feed.past() else { break };
                 let start = Start::of_epoch(past.epoch.next());
                 self.positions.set(&feed.source, start);
@@ -203,6 +211,11 @@ impl ReplayTask<'_> {
         if pieces.is_some() || self.history.reads_copies_of(&source.node) {
             return pieces;
         }
+        self.open_at_source(source, start, through).await
+    }
+
+    /// Like [`open_feed`](Self::open_feed), without the pieces of history that other nodes have.
+    async fn open_at_source(&mut self, source: &Arc<Source>, start: Start, through: u64) -> Option<Feed> {
         let reads_history = self.history.is_read && !self.is_on_disk();
         let (instance, start) = (self.instance, (start.epoch, start.at));
         let query = self.query();

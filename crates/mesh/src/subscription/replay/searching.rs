@@ -8,8 +8,10 @@ use bellwether_message::{NodeId, Source, Timestamp};
 use bellwether_protocol::catch_up::begun_at;
 use bellwether_protocol::replay::Query;
 
+use super::feed::Feed;
 use super::last_matches::{LastMatches, source_of_notice};
 use super::lost_epochs::Owed;
+use super::positions::Start;
 use super::{ReplayTask, Unsubscribed};
 use crate::subscription::ReplayFrom;
 use crate::subscription::search::Wanted;
@@ -77,6 +79,10 @@ impl ReplayTask<'_> {
             search.asked.last = count.filter(|_| sources_count);
         }
         let mut sink = self.prepare(from).await?;
+        // A member may have more than its copies. Other replays find that out in their next round.
+        let members = self.current_sources().into_iter().map(|source| source.node.clone());
+        self.incomplete
+            .extend(members.filter(|node| self.history.reads_copies_of(node)));
         self.round(|_| Some(u64::MAX), &mut sink).await?;
         self.report_uncopied().await
     }
@@ -104,6 +110,16 @@ impl ReplayTask<'_> {
             self.send_now(delivery).await?;
         }
         Ok(())
+    }
+
+    /// Where a running source goes on after the pieces of its present feed, if no later round may read that. With a full or
+    /// hanging disk, its newest messages are only in its backlog.
+    pub(super) fn start_after_pieces(&self, feed: &Feed) -> Option<Start> {
+        let is_due = self.search.as_ref()?.wanted.query.takes_one_round()
+            && feed.is_from_pieces()
+            && feed.past().is_none()
+            && self.current_sources().contains(&feed.source);
+        is_due.then(|| feed.position().or(self.positions.of(&feed.source)))?
     }
 
     /// What the sources are asked, beside the patterns.
