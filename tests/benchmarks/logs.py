@@ -48,7 +48,7 @@ def start(stack: ExitStack, program: str, folder: Path) -> None:
         process = stack.enter_context(subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL))
         stack.callback(process.kill)
     for _ in range(300):
-        members = subprocess.run(at(program, 1, "members", "--format=json"), capture_output=True)
+        members = subprocess.run(at(program, 1, "members", "--format=json"), capture_output=True, check=False)
         if members.returncode == 0 and len(json.loads(members.stdout)) == len(NODES):
             return
         time.sleep(0.2)
@@ -66,7 +66,7 @@ def publish(program: str, folder: Path, numbers: range) -> None:
             file.write(text)
         command = at(program, node, "pub", "logging", f"syslog:n{node}", f"--lines={folder}/{node}.log", f"--rate={RATE}")
         publishers.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
-    if any([publisher.wait() for publisher in publishers]):
+    if any(publisher.wait() for publisher in publishers):
         raise RuntimeError("lines were not published")
     # Until the nodes have written and copied them.
     time.sleep(5)
