@@ -197,7 +197,7 @@ fn tasks() -> u64 {
 
 /// Carries out a fault, from beginning to end.
 pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
-    let (fault, nodes) = (plan.fault.name(), plan.fault.nodes());
+    let (fault, nodes) = (plan.fault.name(), world.plan.affected_by(&plan.fault));
     let names: Vec<Arc<str>> = nodes.iter().map(|node| name(*node).into()).collect();
     world.record.driver_event(Kind::FaultBegin {
         fault: fault.into(),

@@ -1,7 +1,7 @@
 //! Plans in which UDP is blocked on random paths for the whole run, and two nodes carry.
 
 use super::Plan;
-use crate::fault::hosts_of;
+use crate::fault::{Fault, hosts_of};
 use crate::net::{Condition, Impairment};
 use crate::rng::Rng;
 
@@ -14,6 +14,16 @@ impl Plan {
     /// The nodes that carry.
     pub fn carriers(&self) -> &'static [usize] {
         if self.blocked.is_empty() { &[] } else { &CARRIERS }
+    }
+
+    /// Like [`Fault::nodes`]. A fault of the second carrier may coincide with a fault of the first, and then affects all nodes.
+    /// A fault of the first alone must affect no guest.
+    pub fn affected_by(&self, fault: &Fault) -> Vec<usize> {
+        let nodes = fault.nodes();
+        match self.carriers().last() {
+            Some(second) if nodes.contains(second) => Vec::new(),
+            _ => nodes,
+        }
     }
 
     pub(super) fn with_carriers(seed: u64) -> Self {
