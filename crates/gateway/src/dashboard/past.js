@@ -143,6 +143,6 @@ export class Past {
  */
 function lackOf({ gap, epoch_ended: ended, live }) {
   if (gap) return `Messages of ${gap.node} are missing: ${CAUSES[gap.cause] ?? gap.cause}`;
-  if (ended?.tail_unknown) return `The last messages of ${ended.node} before a crash may be missing`;
-  return live?.incomplete.length ? `Messages of ${list(live.incomplete)} may be missing: no answer` : null;
+  if (ended?.tail_unknown) return `The last messages of ${ended.node} before a crash or stop may be missing`;
+  return live?.incomplete.length ? `No answer from ${list(live.incomplete)}, which may have more` : null;
 }

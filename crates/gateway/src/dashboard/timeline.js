@@ -57,6 +57,8 @@ export function healthReader(host) {
     const { event, payload } = message;
     const lines = message.id.endsWith('/1') ? [line(message, 'node', { level: 'info', source: host, words: `${host} has started` })] : [];
     if (payload?.node !== host || !['node_health_updated', 'component_health_updated'].includes(event)) return lines;
+    // The node reports its own health once more under this name.
+    if (payload.component === 'health_checker') return lines;
     const [name, status] = [textOf(payload.component ?? host), textOf(payload.status)];
     const before = statuses.get(`${event} ${name}`) ?? 'healthy';
     statuses.set(`${event} ${name}`, status);
