@@ -6,6 +6,7 @@ use bellwether::streams::StreamSettings;
 use bellwether::work::MessageOutcome;
 use bellwether_store::recorded_disk::{Operation, RecordedDisk};
 use bellwether_tests::deadline::eventually;
+use bellwether_tests::embedded::linked;
 
 use super::streams::{all, append, create_stream, orders, waiting};
 use super::*;
@@ -83,6 +84,7 @@ async fn a_group_loses_nothing_when_a_limit_removes_messages_that_it_does_not_se
     overtake(&b).await;
     b.shutdown().await;
     let b = lab.start("b", &[&a]).await;
+    let [a, b] = linked([a, b]).await;
     assert_eq!(lost(&b).await, 0, "after a restart");
     a.shutdown().await;
     b.shutdown().await;
