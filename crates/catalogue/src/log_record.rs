@@ -17,7 +17,8 @@ pub(crate) const LOGS: &str = "logs";
 /// What a message on `logging` says.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct LogRecord {
-    /// The text for people, without colour codes; the whole payload if no field has it. Other control characters stay.
+    /// The text for people, with the error that it is about, and without colour codes;
+    /// the whole payload if no field has it. Other control characters stay.
     pub text: String,
     /// `None` if the record has no level, or an unknown word for it.
     pub level: Option<Severity>,
@@ -36,6 +37,7 @@ impl LogRecord {
     pub fn read(topic: &str, payload: &[u8]) -> Self {
         let (payload, in_topic) = (unquoted(payload), service_and_level(topic));
         let (mut text, mut program, mut level) = (Best(None), Best(None), Best(None));
+        let mut cause = Best(None);
         let mut other_names = Vec::from_iter(in_topic.map(|(service, _)| service.to_owned()));
         program.offer(fields::RANK_OF_TOPIC, || other_names.first().cloned());
         let is_json = fields::visit(&payload, false, &mut |meaning, value| match meaning {
@@ -46,15 +48,24 @@ impl LogRecord {
                 other_names.push(unit_name(value).to_owned());
                 program.offer(rank, || other_names.last().cloned());
             }
+            Meaning::Cause => cause.offer(0, || Some(tidied(value))),
             Meaning::Other => {}
         });
         let is_whole = text.0.is_none();
-        let text = tidied(text.value().as_deref().unwrap_or(&payload));
+        let mut text = tidied(text.value().as_deref().unwrap_or(&payload));
+        if let Some(cause) = cause.value().filter(|cause| !is_whole && !text.contains(cause)) {
+            text.extend([": ", &cause]);
+        }
+        let (tag, said) = syslog_line(&text).filter(|_| is_whole).unzip();
+        program.offer(u8::MAX, || tag.map(str::to_owned));
         Self {
             level: match in_topic {
                 Some((_, word)) => Severity::from_word(word),
                 None if is_json && is_whole => level.value(),
-                None => level.value().or_else(|| levels::in_line(&text)),
+                None => level
+                    .value()
+                    .or_else(|| said.and_then(levels::in_line))
+                    .or_else(|| levels::in_line(&text)),
             },
             text,
             program: program.value(),
@@ -74,7 +85,8 @@ impl LogRecord {
     pub fn has_detail(payload: &[u8], is_wanted: impl Fn(&str) -> bool) -> bool {
         let mut is_found = false;
         fields::visit(&unquoted(payload), true, &mut |meaning, value| {
-            is_found = is_found || matches!(meaning, Meaning::Other | Meaning::Text(_)) && is_wanted(value);
+            is_found =
+                is_found || matches!(meaning, Meaning::Other | Meaning::Cause | Meaning::Text(_)) && is_wanted(value);
         });
         is_found
     }
@@ -123,6 +135,38 @@ fn unquoted(payload: &[u8]) -> Cow<'_, str> {
         Some(Ok(content)) => Cow::Owned(content),
         _ => text,
     }
+}
+
+/// The program and the text in a line of a syslog file: `Jan  1 03:00:00 db1 shop[12]: no disk`, or the same after a time of
+/// RFC 3339.
+fn syslog_line(line: &str) -> Option<(&str, &str)> {
+    let after_time = match line.as_bytes() {
+        [
+            _,
+            _,
+            _,
+            b' ',
+            _,
+            b'0'..=b'9',
+            b' ',
+            _,
+            _,
+            b':',
+            _,
+            _,
+            b':',
+            _,
+            _,
+            b' ',
+            ..,
+        ] => line.get(16..)?,
+        [_, _, _, _, b'-', _, _, b'-', _, _, b'T', ..] => line.split_once(' ')?.1,
+        _ => return None,
+    };
+    let (_host, rest) = after_time.split_once(' ')?;
+    let (tag, text) = rest.split_once(' ')?;
+    let program = tag.strip_suffix(':')?.split('[').next()?;
+    (!program.is_empty() && levels::in_line(program).is_none()).then_some((program, text))
 }
 
 fn unit_name(unit: &str) -> &str {

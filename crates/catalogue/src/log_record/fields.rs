@@ -23,6 +23,8 @@ pub(super) enum Meaning {
     Program(u8),
     /// A unit of systemd, with its rank as a program.
     Unit(u8),
+    /// The error that the text is about.
+    Cause,
     Other,
 }
 
@@ -36,6 +38,7 @@ impl Meaning {
             "title" | "log" | "text" => Self::Text(3),
             "description" => Self::Text(4),
             "event" => Self::Text(5),
+            "err" | "error" | "err.message" | "error.message" | "metadata.exception.message" => Self::Cause,
 
             "severityNumber" | "SeverityNumber" | "severity_number" => Self::Level(0, Scale::OpenTelemetry),
             "severity" | "Severity" | "severityText" | "SeverityText" | "severity_text" => Self::Level(1, Scale::Usual),
@@ -131,7 +134,10 @@ impl Fields<'_> {
     }
 
     fn on_value(&mut self, written: &str) {
-        let meaning = Meaning::of(&self.path);
+        let meaning = match Meaning::of(&self.path) {
+            Meaning::Cause if matches!(written, "true" | "false" | "0") => Meaning::Other,
+            meaning => meaning,
+        };
         if meaning == Meaning::Other && (!self.with_others || self.path.starts_with('_')) {
             return;
         }
