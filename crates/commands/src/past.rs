@@ -20,10 +20,10 @@ const FORMS: &str = "write how long ago, such as `8h`, or a time: `22:00`, `yest
 pub(crate) struct Period {
     /// Show what was published from this time on: `8h` (ago); `22:00`, `yesterday`, `2026-12-23` or
     /// `2026-12-23 22:00` in local time; or RFC 3339
-    #[arg(long, value_name = "TIME", value_parser = since)]
+    #[arg(long, value_name = "TIME", value_parser = since, allow_hyphen_values = true)]
     pub(crate) since: Option<Timestamp>,
     /// Show what was published before this time, and end: a time as for `--since`, or `now` for everything so far
-    #[arg(long, value_name = "TIME", value_parser = until)]
+    #[arg(long, value_name = "TIME", value_parser = until, allow_hyphen_values = true)]
     pub(crate) until: Option<End>,
 }
 
@@ -112,7 +112,7 @@ fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
         text if let Some(time) = text.strip_prefix("yesterday ") => {
             on(now.date().yesterday().unwrap_or_default(), time)
         }
-        text => quantity::duration(text.strip_suffix(" ago").unwrap_or(text))
+        text => quantity::duration(text.strip_suffix(" ago").or(text.strip_prefix('-')).unwrap_or(text))
             .map(|age| present.before(age))
             .or_else(|| at_time_of_day(text, now))
             .or_else(|| at_local(text, now))
@@ -217,6 +217,7 @@ mod tests {
         for (text, expected) in [
             ("now", "2026-12-24T08:00:00Z"),
             ("8h", "2026-12-24T00:00:00Z"),
+            ("-8h", "2026-12-24T00:00:00Z"),
             ("1d 30m", "2026-12-23T07:30:00Z"),
             ("8 hours ago", "2026-12-24T00:00:00Z"),
             ("90 minutes ago", "2026-12-24T06:30:00Z"),

@@ -42,7 +42,7 @@ list_routes! {
     /// ?text text<512> - only messages with this text; case-sensitive if it has a capital letter
     /// ?last 1..65536 - begin with the last messages that pass all filters, this many of each instance
     /// ?until text - RFC3339 or now: only messages before this time; the stream ends after the `{"live"}` of each instance
-    /// ?records boolean - give each message of logging a `record`
+    /// ?records boolean - give each message of logging a `record`; a search then leaves out the topic log_summary
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
     /// header last-event-id text - the `id:` of the last event received; the stream continues after it
@@ -156,7 +156,10 @@ impl SubscribeRequest {
             filter.search.get_or_insert_default();
         }
         let from = match &mut filter.search {
-            Some(search) => search::beginning(search, last_event.or(from))?,
+            Some(search) => {
+                search.query.skips_summaries = has_records;
+                search::beginning(search, last_event.or(from))?
+            }
             None => last_event.or(from).unwrap_or_default(),
         };
         if store.is_some() && session.is_none() {

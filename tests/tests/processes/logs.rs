@@ -231,3 +231,13 @@ async fn a_record_in_latin_1_is_found_and_a_wrong_search_is_refused() {
         answer.expect_error("400 bad_query", words);
     }
 }
+
+#[tokio::test]
+async fn the_lowest_level_selects_plain_lines_and_summaries_are_no_lines() {
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    for line in ["pub logging app plain", "pub logging log_summary counts"] {
+        a.run(line).await.expect(0, &[]);
+    }
+    assert_eq!(texts(&a.run("logs -n 1 -p debug --since -1h").await), "plain");
+}

@@ -95,10 +95,11 @@ impl Logs {
                     .filter(|host| is_named(host) && !known.contains_key(*host)),
             );
         }
+        let among = if self.hosts.is_empty() { "" } else { " of --host" };
         self.hosts = tagged.hosts.into_keys().filter(is_named).collect();
         if self.hosts.is_empty() {
             missing.take_lines().into_iter().for_each(print_stderr);
-            let failure = Failure::new(format!("none of the hosts has the tag {}", printable(&tags)));
+            let failure = Failure::new(format!("none of the hosts{among} has the tag {}", printable(&tags)));
             return Err(failure.hint("`bellwether members` shows the tags of all hosts."));
         }
         Ok(())
@@ -114,7 +115,8 @@ impl Logs {
             .parameter("records", [true])
             .parameter("host", &self.hosts)
             .parameter("service", &self.services)
-            .parameter("severity", self.severity)
+            // The lowest level means all lines, also those without a level.
+            .parameter("severity", self.severity.filter(|least| *least > Severity::Info))
             .parameter("text", &self.grep)
             .parameter("last", lines.filter(|lines| *lines > 0));
         if let Some(since) = since.filter(|_| lines != Some(0)) {

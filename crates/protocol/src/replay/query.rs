@@ -33,6 +33,8 @@ pub struct Query {
     pub until: Option<i64>,
     /// An answer may leave out what precedes the last matches, this many of them.
     pub last: Option<u32>,
+    /// It is none of the summaries that nodes publish on `logging`, which would crowd out the lines of a quiet host.
+    pub skips_summaries: bool,
 }
 
 impl Query {
@@ -92,6 +94,9 @@ impl Filter {
             .as_ref()
             .is_none_or(|needle| needle.find(message.body()).is_some())
             && !self.is_after_period(message)
+            && !(self.query.skips_summaries
+                && message.instance() == Instance::Logging
+                && message.topic() == "log_summary")
             && (origins.is_empty() || is_origin(message.reporting_node()) || is_origin(message.originating_node()))
             && self.matches_content(message)
     }
@@ -119,7 +124,12 @@ impl Filter {
         }
         if instance == Instance::Logging {
             let is_found = |needle: &Needle| {
-                needle.is_in(&record.text) || LogRecord::has_detail(payload, |value| needle.is_word_of(value))
+                needle.is_in(&record.text)
+                    || record
+                        .program
+                        .as_ref()
+                        .is_some_and(|program| needle.is_word_of(program))
+                    || LogRecord::has_detail(payload, |value| needle.is_word_of(value))
             };
             return record.level >= self.severity && self.needle.as_deref().is_none_or(is_found);
         }
@@ -155,6 +165,7 @@ mod tests {
             ("ok", br#"{"MESSAGE":[111,107]}"#, true),
             ("404", br#"{"msg":"done","http":{"status":404}}"#, true),
             ("404", br#"{"msg":"done","id":"9f404c","_PID":"404"}"#, false),
+            ("shop", br#"{"message":"done","service":"shop"}"#, true),
             ("message", br#"{"message":"done"}"#, false),
             ("error", br#"{"message":"done","level":"error"}"#, false),
         ] {
