@@ -72,6 +72,9 @@ try {
   await until('another node shows the link', async () => /^1 line /.test(await text(shared, '#story-note')));
   assert.match(await text(shared, '#story-table'), /I\/O error/);
 
+  await shared.goto(`${b}/dashboard#story?host=gone`);
+  await until('a former member gets a week', async () => Date.now() - Date.parse(/since=(.*)/.exec(shared.url())[1]) > 6 * 86_400_000);
+
   await page.route('**/v1/subscribe?*alerts*', (route) => route.abort());
   await page.getByRole('button', { name: 'Week' }).click();
   await shows('#story-missing', /Not loaded: .* \(alerts\)/);

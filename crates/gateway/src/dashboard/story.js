@@ -5,6 +5,7 @@ import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from
 import { clock, duration, exactClock, list, plural } from './format.js';
 import { drawLoad } from './load_plot.js';
 import { SEVERITIES, createBadge } from './members.js';
+import { getJson } from './node.js';
 import { Past } from './past.js';
 import { toldWords } from './timeline.js';
 
@@ -57,6 +58,19 @@ export function alertLink({ alert_id: alert, raised_at: raisedAt, node }, host) 
  */
 const localTime = (at) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 
+/**
+ * Where a story begins by default: an hour before the host was last seen, or a week ago if it is no member.
+ * @param {string} host
+ * @param {number} end
+ */
+async function beginningOf(host, end) {
+  /** @type {Life[]} */
+  const lives = await getJson('v1/lives').catch(() => []);
+  const life = lives.find(({ node }) => node === host);
+  if (!life) return end - 7 * 24 * HOUR_MS;
+  return Math.min(end, life.since && life.state !== 'alive' ? Date.parse(life.since) : end) - HOUR_MS;
+}
+
 export class Story {
   /** @type {Past | null} */
   #past = null;
@@ -94,13 +108,11 @@ export class Story {
   }
 
   /**
-   * Opens the story of a host from an hour before it was last seen, or closes it.
+   * Opens the story of a host, or closes it.
    * @param {string} host
    */
   toggle(host) {
-    const life = this.#mesh.lives.get(host);
-    const lastSeen = life?.since && life.state !== 'alive' ? Date.parse(life.since) : Date.now();
-    this.#go(host === this.host ? '' : linkTo({ host, since: lastSeen - HOUR_MS }));
+    this.#go(host === this.host ? '' : linkTo({ host }));
   }
 
   /** Shows the present state of the host. The past is drawn when it arrives. */
@@ -136,7 +148,13 @@ export class Story {
     const given = new URLSearchParams(location.hash.slice(PREFIX.length));
     const [host, since, until, text, severity, alert] = ['host', 'since', 'until', 'text', 'severity', 'alert'].map((name) => given.get(name) ?? '');
     const end = Date.parse(until) || Date.now();
-    const past = host === '' ? null : new Past({ host, since: Date.parse(since) || end - HOUR_MS, until: end, text, severity });
+    if (host !== '' && !Date.parse(since)) {
+      const { hash } = location;
+      const begin = await beginningOf(host, end);
+      if (location.hash === hash) location.replace(linkTo({ host, since: begin, until, text, severity, alert }));
+      return;
+    }
+    const past = host === '' ? null : new Past({ host, since: Date.parse(since), until: end, text, severity });
     this.#past?.close();
     [this.#past, this.#alert] = [past, alert];
     setHidden(byId('story'), past === null);
