@@ -64,8 +64,10 @@ pub(super) async fn watch_interest(node: ReportersPart, settings: IntegrationSet
         let (peers, unlinked) = (mesh.unconfirmed_instances(), mesh.unlinked());
         let well = peers.iter().filter(|(_, unconfirmed)| *unconfirmed == 0);
         let well: BTreeSet<NodeId> = well.map(|(peer, _)| peer.clone()).collect();
-        // A missing link has its own alert.
-        let is_troubled = |peer: &NodeId| !well.contains(peer) && unlinked.iter().all(|other| other.node != *peer);
+        // A missing link has its own alert. A node that no peer can dial gets no gossip, so only its peers raise that alert.
+        let is_dialed = mesh.is_dialed();
+        let is_troubled =
+            |peer: &NodeId| is_dialed && !well.contains(peer) && unlinked.iter().all(|other| other.node != *peer);
         let troubled = peers.into_iter().map(|(peer, _)| peer).filter(is_troubled);
         let wait = |_: &[NodeId]| turn(LivingMembers::of(&node).rank(), period);
         reporter.check((troubled, &well), wait, |peers| interest_alert(node.id(), peers, mesh));

@@ -299,3 +299,15 @@ async fn a_laptop_that_wakes_behind_a_router_pages_nobody_and_is_ready_only_with
         fleet.is_one_mesh_after("its return to the office").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_host_behind_a_router_without_a_carrier_pages_only_for_its_links() {
+    let (mut fleet, mut pager) = (Fleet::with_carriers(0, 3), Pager::default());
+    fleet.net.put_behind_nat(Hosts::of([3]));
+    fleet.start_all().await;
+    let pages = pager.after(&fleet, 2 * MINUTE).await;
+    assert!(
+        !pages.is_empty() && pages.iter().all(|key| key.starts_with("link_missing:")),
+        "{pages:?}"
+    );
+}
