@@ -57,7 +57,11 @@ impl NodeController {
                     let has_it = |holder: &String| {
                         let folder = self.lab.folder().join(format!("{holder}/history/{instance}/{name}"));
                         let files = folder.read_dir().into_iter().flatten();
-                        let bytes = Vec::from_iter(files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()));
+                        let bytes = Vec::from_iter(
+                            files
+                                .flatten()
+                                .flat_map(|file| std::fs::read(file.path()).unwrap_or_default()),
+                        );
                         String::from_utf8_lossy(&bytes).matches(text).count() >= times
                     };
                     eventually(text, async || holders().any(has_it)).await;

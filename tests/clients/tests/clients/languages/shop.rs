@@ -53,7 +53,6 @@ async fn the_program_in_go_and_the_others_share_their_orders_whichever_is_first(
 async fn check_sharing(languages: [&str; 4]) {
     let lab = Lab::default();
     let nodes = start_three(&lab).await;
-    let mut client = nodes[0].client().await;
     let mut orders = nodes[0].client().await.open("pattern=events/orders:*").await;
     for language in languages {
         if language == "rust" {
@@ -63,6 +62,7 @@ async fn check_sharing(languages: [&str; 4]) {
             program.until("billed 2\n", 1).await;
         }
     }
+    let mut client = nodes[0].client().await;
     client.publish("events", "orders:end", "").await;
     let mut count = 0;
     while let order = orders.next_json().await
