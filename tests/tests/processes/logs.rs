@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use bellwether_tests::deadline::{soon, until};
+use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::program::{Finished, bellwether, spawn};
 use bellwether_tests::{Lab, Process, wait_until_linked};
@@ -240,4 +240,20 @@ async fn the_lowest_level_selects_plain_lines_and_summaries_are_no_lines() {
         a.run(line).await.expect(0, &[]);
     }
     assert_eq!(texts(&a.run("logs -n 1 -p debug --since -1h").await), "plain");
+}
+
+#[tokio::test]
+async fn the_absent_holder_of_a_forgotten_host_is_named() {
+    let lab = Lab::default();
+    let [a, b, mut c] = lab.three().await;
+    log(&c, 0..1).await;
+    let has_line = |holder| has_copy(&lab, holder, "c", 0);
+    until("the line is copied", || has_line("a") || has_line("b")).await;
+    let (mut holder, other) = if has_line("a") { (a, b) } else { (b, a) };
+    assert_eq!(c.terminate().await, 0);
+    eventually("c is forgotten", async || other.run("forget c").await.code == Some(0)).await;
+    finds(&other, "--host c", "c 0").await;
+    assert_eq!(holder.terminate().await, 0);
+    let words = format!("-- {}: the node does not answer", holder.name());
+    other.run("logs --host c").await.expect(1, &[&words]);
 }

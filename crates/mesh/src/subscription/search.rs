@@ -27,29 +27,25 @@ pub(super) struct Wanted {
     read: BTreeSet<NodeId>,
     /// The nodes whose missing messages are reported; all that are read if empty.
     reported: Vec<String>,
+    /// The nodes that do not answer, and may hold the copy of a wanted host that is gone for good.
+    silent_holders: BTreeSet<NodeId>,
 }
 
 impl Wanted {
     pub(super) async fn look_up(search: &Search, instance: Instance, broker: &Broker, mesh: Option<&Mesh>) -> Self {
         let Search { mut query, mut hosts } = search.clone();
         let mut known = BTreeSet::from([broker.source().node.clone()]);
-        if let Some(mesh) = mesh {
-            known.extend(mesh.members().into_iter().map(|member| member.node));
-            known.extend(
-                mesh.absentees(hosts.clone())
-                    .into_iter()
-                    .map(|absent| absent.source.node),
-            );
-            if !hosts.is_subset(&known) {
-                // Only its copies may be left of a host.
-                known.extend(
-                    mesh.absent_writers(instance)
-                        .await
-                        .into_iter()
-                        .map(|source| source.node),
-                );
-                known.extend(mesh.survey(instance).await.0.silent_writers());
-            }
+        let mut silent_holders = BTreeSet::new();
+        known.extend(mesh.into_iter().flat_map(Mesh::others));
+        if let Some(mesh) = mesh.filter(|_| !hosts.is_subset(&known)) {
+            // Only its copies may be left of a host.
+            let gone = mesh.absentees(hosts.clone()).into_iter().map(|absent| absent.source);
+            let copied = mesh.absent_writers(instance).await;
+            known.extend(gone.chain(copied).map(|source| source.node));
+            let (survey, unlisted) = mesh.survey(instance).await;
+            known.extend(survey.silent_writers());
+            silent_holders.extend(unlisted.into_iter().chain(mesh.absent_members()));
+            silent_holders.retain(|node| !mesh.is_ephemeral(node));
         }
         let reported = query.origins.clone();
         if !hosts.is_subset(&known) && hosts.len() <= Query::MAX_NAMES {
@@ -60,6 +56,7 @@ impl Wanted {
             query,
             read: hosts,
             reported,
+            silent_holders,
         }
     }
 
@@ -82,7 +79,8 @@ impl Wanted {
             Delivery::Gap(gap) => is_reported(&gap.source.node) || gap.cause == GapCause::Disconnected,
             Delivery::EpochEnded(ended) => is_reported(&ended.source.node),
             Delivery::Live(live) => {
-                live.incomplete.retain(is_reported);
+                let reported = BTreeSet::from_iter(live.incomplete.drain(..).filter(is_reported));
+                live.incomplete.extend(reported.union(&self.silent_holders).cloned());
                 true
             }
             _ => true,
