@@ -127,7 +127,10 @@ async fn the_dashboard_tells_the_story_of_a_dead_host_after_all_others_have_rest
         receiver.url("/in")
     );
     let config = lab.write(CONFIG, &on_call);
-    let nodes = lab.three_with(|node| node.config(&config).with_integration()).await;
+    // A seed on a free port would not remember its members.
+    let nodes = lab
+        .three_with(|node| node.listen(lab.free_address()).config(&config).with_integration())
+        .await;
     NodeController::new(lab, nodes)
         .run_program("dashboard_story.mjs", &[])
         .await;
