@@ -49,6 +49,7 @@ try {
   await shows('#alerts-list [data-key="node_failure:c"]', /trigger sent/);
   const down = (await (await fetch(`${b}/v1/alerts`)).json()).find(({ key }) => key === 'node_failure:c');
   await post(b, `alerts/${down.alert_id}/acknowledge`, { by: 'night shift', note: 'new disk' });
+  await until('the mesh has noted the time of the loss', async () => (await (await fetch(`${b}/v1/lives`)).json()).find(({ node }) => node === 'c').since);
   for (const name of ['a', 'b']) await order(`restart ${name}`);
   await page.reload();
   await page.locator('#nodes [data-node=c]').click();

@@ -121,7 +121,7 @@ export class Story {
     if (host === null) return;
     const life = this.#mesh.lives.get(host);
     const since = life?.since ? ` since ${clock(life.since)}, for ${duration(Date.now() - Date.parse(life.since))}` : '';
-    setText(byId('story-state'), life ? `${life.state}${since}` : this.#mesh.lives.size > 0 ? 'not a member now' : '');
+    setText(byId('story-state'), life ? `${life.state}${since}` : this.#mesh.lives.size > 0 ? 'not in the list of members' : '');
     setAttribute(byId('story-state'), 'class', life?.state === 'down' ? 'error' : 'muted');
     const isChosen = (/** @type {Alert} */ alert) => alert.alert_id === this.#alert;
     const alerts = this.#alertsOf(host).filter((alert) => alert.state !== 'cleared' || isChosen(alert));
