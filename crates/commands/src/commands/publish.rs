@@ -43,10 +43,10 @@ const BATCH_BYTES: usize = 256 * 1024;
 #[derive(Debug, Args)]
 pub(crate) struct Publish {
     /// Instance to publish to, one of the ten that `bellwether instances` shows
-    #[arg(required_unless_present = "journal", requires = "topic")]
+    #[arg(required = true, conflicts_with = "journal")]
     instance: Option<Instance>,
     /// Topic to publish to: levels joined by `:`, such as `orders:new`
-    #[arg(required_unless_present = "journal")]
+    #[arg(required = true, conflicts_with = "journal")]
     topic: Option<Topic>,
     /// Payload: text, `@FILE`, or `@-` for standard input [default: empty]
     #[arg(default_value = "", hide_default_value = true)]
@@ -89,7 +89,7 @@ pub(crate) struct Publish {
     /// valid token; after a crash of the node, the last lines may be published twice
     #[arg(long, requires = "many", conflicts_with_all = ["payload", "no_reconnect"])]
     keep_trying: bool,
-    /// Follow the journal of systemd from where the last run has ended, and publish each record, by default on
+    /// Follow the journal of systemd from where the last run has ended, and publish each record on
     /// `logging journal:HOST`; implies --keep-trying
     #[arg(long, group = "many", conflicts_with_all = [
         "payload", "content_type", "idempotency_key", "delay", "deliver_at", "rate", "no_reconnect"

@@ -51,7 +51,7 @@ const MAX_KEYS_PER_REDRAW: usize = 64;
 /// Watch problems, services, members, groups and streams live
 #[derive(Debug, Args)]
 pub(crate) struct Top {
-    /// View to open first [default: members; the live display without `--sort` opens on problems and services]
+    /// View to open first. Without this and `--sort`, the live display opens on problems and services [default: members]
     #[arg(long, value_enum)]
     view: Option<View>,
     /// Column to sort that view by, in any letter case: numbers in descending order, text from a to z. Streams begin
