@@ -19,6 +19,9 @@ use crate::rules::peer_troubles::{self, PeerTroubles, turn};
 const LINK_PERIOD: Duration = Duration::from_secs(2);
 /// Further time for which a node leaves the alert about one link to the other end, if that has the lower name.
 const LEFT_TO_FIRST: Duration = Duration::from_secs(8);
+/// Further wait if only ephemeral peers lack links. When hundreds go at once, gossip takes some for alive after their links have
+/// timed out. An ephemeral node that runs reports its own missing links with lasting nodes in the usual time.
+const GOSSIP_SETTLES_WITHIN: Duration = Duration::from_secs(120);
 /// Time in which a node that has started finds the trouble that its previous epoch has reported.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of nodes in the context of an alert, so that the list is not left out for its size.
@@ -33,13 +36,17 @@ pub(super) async fn watch_links(node: ReportersPart, mesh: Mesh) {
         let (unlinked, members) = (mesh.unlinked(), mesh.zone_members());
         let linked = members.iter().filter(|member| member.inbound && member.outbound);
         let linked: BTreeSet<NodeId> = linked.map(|member| member.node.clone()).collect();
-        let wait = |peers: &[NodeId]| match peers {
+        let own_turn = |peers: &[NodeId]| match peers {
             // The peer may lack further links, and then says more. So it goes first, whatever its rank.
             [peer] => {
                 let after_all = turn(members.len(), LINK_PERIOD) + LINK_PERIOD;
                 after_all + LEFT_TO_FIRST * u32::from(peer < node.id())
             }
             _ => turn(LivingMembers::of(&node).rank(), LINK_PERIOD),
+        };
+        let wait = |peers: &[NodeId]| {
+            let may_be_gone = peers.iter().all(|peer| mesh.is_ephemeral(peer));
+            own_turn(peers) + GOSSIP_SETTLES_WITHIN * u32::from(may_be_gone)
         };
         // An ephemeral node that can only dial out may be a laptop that was taken home.
         let is_excused = |other: &Unlinked| other.inbound && mesh.is_ephemeral(&other.node);
