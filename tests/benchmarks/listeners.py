@@ -1,6 +1,7 @@
 """What programs get from three running nodes, beside three NATS servers, in turns.
 
-Run by `scripts/bench listeners`, in a network namespace of its own. Both get the same client, `tests/benchmarks/load`.
+NATS runs twice: plain, and on equal terms, with TLS between its servers and a sync before each answer.
+Run by `scripts/bench listeners`, in a network namespace of its own. All get the same client, `tests/benchmarks/load`.
 """
 
 import argparse
@@ -13,12 +14,19 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 
-NETWORKS = {"Bellwether": "127.0.1", "NATS": "127.0.2"}
+from sites import processor_seconds
+
+OURS, PLAIN, EQUAL = "Bellwether", "plain NATS", "equal NATS"
+NETWORKS = {OURS: "127.0.1", PLAIN: "127.0.2", EQUAL: "127.0.3"}
+SERVERS = (1, 2, 3)
+WEB_MODES = ("http", "websocket")
 Figures = dict[str, float]
+# The figures of each pass, by system.
+Passes = dict[str, list[Figures]]
 
 
 @dataclass(frozen=True)
@@ -31,25 +39,33 @@ class Row:
     other: int | None = None
     # Whether another client floods the first server with logs.
     is_flooded: bool = False
+    # The system beside ours, and the least ratio of the rates.
+    goal: tuple[str, float] | None = None
 
 
-# The server that leads a stream, by system and subject. Its clients connect there: NATS chooses any server, and is slower when
-# appends have to travel.
-LEADERS: dict[tuple[str, str], int] = {}
+@dataclass
+class Cluster:
+    network: str
+    processes: list[int]
+    # The server that leads a stream, by subject. Its clients connect there: NATS chooses any server, and is slower when appends
+    # have to travel.
+    leaders: dict[str, int] = field(default_factory=dict)
+
 
 ROWS = {
-    "128B": Row("stream", "orders.new", other=2),
+    "128B": Row("stream", "orders.new", other=2, goal=(PLAIN, 1.3)),
     "128B-same-node": Row("stream", "orders.new", other=1),
-    "1KiB": Row("stream", "orders.new", size=1024, other=2),
-    "16KiB": Row("stream", "orders.new", size=16384, other=2),
+    "1KiB": Row("stream", "orders.new", size=1024, other=2, goal=(EQUAL, 1.3)),
+    "16KiB": Row("stream", "orders.new", size=16384, other=2, goal=(EQUAL, 1.3)),
     "100-subscribers": Row("stream", "orders.new", clients=100, other=2),
-    "request-1": Row("request", "time.now", other=2),
+    "request-1": Row("request", "time.now", other=2, goal=(PLAIN, 1.0)),
     "request-beside-flood": Row("request", "time.now", other=2, is_flooded=True),
     "request-64": Row("request", "time.now", clients=64, other=2),
-    "stored-256": Row("request", "r1.a", clients=256),
-    "stored-pipelined": Row("pipeline", "r1.a"),
-    "replicas-1": Row("request", "r3.a"),
-    "replicas-256": Row("request", "r3.a", clients=256),
+    "stored-1": Row("request", "r1.a", goal=(EQUAL, 1.2)),
+    "stored-256": Row("request", "r1.a", clients=256, goal=(PLAIN, 1.1)),
+    "stored-pipelined": Row("pipeline", "r1.a", goal=(PLAIN, 1.0)),
+    "replicas-1": Row("request", "r3.a", goal=(EQUAL, 1.3)),
+    "replicas-256": Row("request", "r3.a", clients=256, goal=(PLAIN, 1.5)),
     "replicas-pipelined": Row("pipeline", "r3.a"),
     "http": Row("http", "orders:new"),
     "http-beside-flood": Row("http", "orders:new", is_flooded=True),
@@ -70,60 +86,144 @@ def running(command: list[str], **variables: str) -> Iterator[int]:
             process.kill()
 
 
+def write_equal_terms(folder: str) -> None:
+    """Writes `equal.conf`, and the one certificate with which the servers authenticate each other."""
+    certificate, key = f"{folder}/certificate.pem", f"{folder}/key.pem"
+    names = ",".join(f"IP:{NETWORKS[EQUAL]}.{number}" for number in SERVERS)
+    command = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=bench", "-addext", f"subjectAltName={names}"]
+    subprocess.run([*command, "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    tls = {"cert_file": certificate, "ca_file": certificate, "key_file": key}
+    Path(folder, "equal.conf").write_text(json.dumps({"jetstream": {"sync_interval": "always"}, "cluster": {"tls": tls}}, indent=2))
+
+
 def server_command(system: str, number: int, program: str, folder: str) -> list[str]:
     network = NETWORKS[system]
-    host, name, data = f"{network}.{number}", f"n{number}", f"{folder}/{system}{number}"
-    if system == "NATS":
-        routes = ",".join(f"nats://{network}.{other}:6222" for other in (1, 2, 3))
-        cluster = ["--cluster_name", "c", "--cluster", f"nats://{host}:6222", "--routes", routes]
-        return ["nats-server", "--addr", host, "--name", name, "--jetstream", "--store_dir", data, *cluster]
-    listeners = ["--listen", f"{host}:7400", "--http", f"{host}:7480", "--nats", f"{host}:4222"]
-    return [program, "start", "--name", name, "--data-dir", data, "--seed", f"{network}.1:7400", *listeners]
+    host, name, data = f"{network}.{number}", f"n{number}", f"{folder}/{network}.{number}"
+    if system == OURS:
+        listeners = ["--listen", f"{host}:7400", "--http", f"{host}:7480", "--nats", f"{host}:4222"]
+        return [program, "start", "--name", name, "--data-dir", data, "--seed", f"{network}.1:7400", *listeners]
+    routes = ",".join(f"nats://{network}.{other}:6222" for other in SERVERS)
+    cluster = ["--cluster_name", "c", "--cluster", f"nats://{host}:6222", "--routes", routes]
+    terms = ["--config", f"{folder}/equal.conf"] if system == EQUAL else []
+    return ["nats-server", *terms, "--addr", host, "--name", name, "--jetstream", "--store_dir", data, *cluster]
 
 
-def create_stream(system: str, replicas: int) -> None:
+def connect(host: str, operations: str, seconds: float = 60) -> socket.socket:
+    """Sends the first operations of a client, which waits up to `seconds` for each read."""
+    connection = socket.create_connection((host, 4222), seconds)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.sendall(f'CONNECT {{"verbose":false}}\r\n{operations}'.encode())
+    return connection
+
+
+def ask(host: str, subject: str, payload: str, seconds: float) -> bytes:
+    """The reply, which is a line of JSON."""
+    request = f"SUB _INBOX.ask 1\r\nPUB {subject} _INBOX.ask {len(payload)}\r\n{payload}\r\n"
+    with connect(host, request, seconds) as connection, connection.makefile("rb") as lines:
+        for line in lines:
+            if line.startswith(b"{"):
+                return line
+    raise ConnectionError(f"{host} has closed the connection")
+
+
+def create_stream(cluster: Cluster, replicas: int) -> None:
     """Tries until the servers have found each other, and notes the stream's leader."""
     config = json.dumps({"name": f"R{replicas}", "subjects": [f"r{replicas}.*"], "num_replicas": replicas})
-    request = f"CONNECT {{}}\r\nSUB in 1\r\nPUB $JS.API.STREAM.CREATE.R{replicas} in {len(config)}\r\n{config}\r\n"
     for _ in range(60):
-        time.sleep(0.5)
-        with socket.create_connection((f"{NETWORKS[system]}.1", 4222)) as connection:
-            connection.sendall(request.encode())
-            time.sleep(0.3)
-            if leader := re.search(rb'"leader":"n(\d)"', connection.recv(1 << 16)):
-                LEADERS[system, f"r{replicas}.a"] = int(leader[1])
+        with suppress(OSError):
+            reply = ask(f"{cluster.network}.1", f"$JS.API.STREAM.CREATE.R{replicas}", config, 1)
+            if leader := re.search(rb'"leader":"n(\d)"', reply):
+                cluster.leaders[f"r{replicas}.a"] = int(leader[1])
                 return
-    raise SystemExit(f"{system} does not create a stream with {replicas} replicas")
+        time.sleep(0.5)
+    raise SystemExit(f"{cluster.network}.1 does not create a stream with {replicas} replicas")
 
 
-def processor_seconds(servers: list[int]) -> float:
-    fields = (Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in servers)
-    return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
+def sleeps(processes: list[int]) -> dict[Path, int]:
+    """How often each thread has gone to sleep. Not as a sum, which would fall when an idle thread ends."""
+    counts = {}
+    for thread in (thread for process in processes for thread in Path(f"/proc/{process}/task").iterdir()):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            counts[thread] = int((thread / "status").read_text().partition("\nvoluntary_ctxt_switches:")[2].split()[0])
+    return counts
 
 
-def measure(load: str, system: str, servers: list[int], row: Row, seconds: float) -> Figures:
-    network = NETWORKS[system]
-    port = 7480 if row.mode in ("http", "websocket") else 4222
-    first = LEADERS.get((system, row.subject), 1)
-    addresses = [f"{network}.{number}:{port}" for number in (first, row.other) if number]
+def measure(load: str, cluster: Cluster, row: Row, seconds: float) -> Figures:
+    port = 7480 if row.mode in WEB_MODES else 4222
+    hosts = [f"{cluster.network}.{number}" for number in (cluster.leaders.get(row.subject, 1), row.other) if number]
+    command = [load, row.mode, str(seconds), str(row.size), str(row.clients), row.subject, *(f"{host}:{port}" for host in hosts)]
+    # No system's sync pays for what another has left unwritten.
+    os.sync()
     with ExitStack() as stack:
         if row.is_flooded:
-            stack.enter_context(running([load, "flood", "600", "256", "1", "logging.logs.shop", f"{network}.1:4222"]))
-        before = processor_seconds(servers)
-        command = [load, row.mode, str(seconds), str(row.size), str(row.clients), row.subject, *addresses]
+            stack.enter_context(running([load, "flood", "600", "256", "1", "logging.logs.shop", f"{cluster.network}.1:4222"]))
+        sleeps_before, cpu_before = sleeps(cluster.processes), processor_seconds(cluster.processes)
         figures: Figures = json.loads(subprocess.check_output(command))
-        return figures | {"cpu_us": (processor_seconds(servers) - before) * 1e6 / max(figures["count"], 1)}
+        cpu = processor_seconds(cluster.processes) - cpu_before
+        slept = sum(count - sleeps_before.get(thread, 0) for thread, count in sleeps(cluster.processes).items())
+    if row.subject in cluster.leaders:
+        # This append is answered after the appends that the clients have left behind, which would slow down the next turn.
+        ask(hosts[0], row.subject, "last", 120)
+    count = max(figures["count"], 1)
+    return figures | {"cpu_us": cpu * 1e6 / count, "sleeps": slept / count, "cores": cpu / seconds}
 
 
-def report(name: str, row: Row, passes: dict[str, list[Figures]]) -> str:
-    def medians(key: str, form: str) -> str:
-        return " / ".join(format(statistics.median(one[key] for one in all_), form) for all_ in passes.values())
+def percent_of_core(cluster: Cluster, rate: int, seconds: float) -> float:
+    """What the servers use together while `rate` messages a second go from the first to a subscriber at the second."""
+    with connect(f"{cluster.network}.1", "") as publisher, connect(f"{cluster.network}.2", "SUB orders.new 1\r\n") as subscriber:
+        # For the subscription to reach the first server.
+        time.sleep(0.3)
+        began, before = time.monotonic(), processor_seconds(cluster.processes)
+        for sent in range(int(rate * seconds)):
+            time.sleep(max(began + sent / rate - time.monotonic(), 0))
+            publisher.sendall(b"PUB orders.new 128\r\n" + b"x" * 128 + b"\r\n")
+            subscriber.recv(1 << 16)
+        time.sleep(max(began + seconds - time.monotonic(), 0))
+        return 100 * (processor_seconds(cluster.processes) - before) / (time.monotonic() - began)
 
-    ratios = sorted(ours["rate"] / max(theirs["rate"], 1) for ours, theirs in zip(passes["Bellwether"], passes.get("NATS", [])))
-    ratio = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})" if ratios else ""
-    cpu = "" if row.is_flooded else medians("cpu_us", ".1f")
-    waits = " | ".join("" if row.mode == "stream" else medians(key, ",.0f") for key in ("p50_us", "p99_us"))
-    return f"| `{name}` | {medians('rate', ',.0f')} | {ratio} | {cpu} | {waits} |"
+
+def medians(passes: Passes, key: str, form: str) -> str:
+    return " / ".join(format(statistics.median(figures[key] for figures in of_system), form) for of_system in passes.values())
+
+
+def rate_cells(row: Row, passes: Passes) -> list[str]:
+    cells, verdict = [medians(passes, "rate", ",.0f")], ""
+    for system in (PLAIN, EQUAL):
+        ratios = sorted(ours["rate"] / max(theirs["rate"], 1) for ours, theirs in zip(passes[OURS], passes.get(system, [])))
+        cells.append(f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})" if ratios else "")
+        if row.goal and row.goal[0] == system:
+            verdict = f"{row.goal[1]} × {system}: {'met' if statistics.median(ratios) >= row.goal[1] else 'missed'}"
+    return [*cells, verdict]
+
+
+def cost_cells(row: Row, passes: Passes) -> list[str]:
+    forms = {"cpu_us": ",.1f", "sleeps": ".3f" if row.mode == "stream" else ".2f", "cores": ".1f"}
+    # Beside a flood, the costs would be the flood's.
+    costs = ["" if row.is_flooded else medians(passes, key, form) for key, form in forms.items()]
+    return costs + ["" if row.mode == "stream" else medians(passes, key, ",.0f") for key in ("p50_us", "p99_us")]
+
+
+def print_row(*cells: str) -> None:
+    print("|", " | ".join(cells), "|", flush=True)
+
+
+def print_header(*cells: str) -> None:
+    print()
+    print_row(*cells)
+    print_row(*["---"] * len(cells))
+
+
+def compare(load: str, clusters: dict[str, Cluster], names: list[str], passes: int, seconds: float) -> None:
+    print_header("row", f"per second: {' / '.join(clusters)}", f"÷ {PLAIN}", f"÷ {EQUAL}", "goal")
+    results: dict[str, Passes] = {}
+    for name in names:
+        row, results[name] = ROWS[name], {}
+        for system in ([OURS] if row.mode in WEB_MODES else list(clusters)) * passes:
+            results[name].setdefault(system, []).append(measure(load, clusters[system], row, seconds))
+        print_row(f"`{name}`", *rate_cells(row, results[name]))
+    print_header("row", "CPU for each, µs", "sleeps for each", "cores used", "median wait, µs", "p99, µs")
+    for name in names:
+        print_row(f"`{name}`", *cost_cells(ROWS[name], results[name]))
 
 
 def main() -> None:
@@ -132,26 +232,27 @@ def main() -> None:
     parser.add_argument("load")
     parser.add_argument("--passes", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=1)
-    parser.add_argument("--only", nargs="+", choices=ROWS, default=list(ROWS), metavar="ROW")
+    parser.add_argument("--only", nargs="*", choices=ROWS, default=list(ROWS), metavar="ROW")
+    parser.add_argument("--light", type=float, metavar="SECONDS", help="also measure the CPU when idle, and at 1,000 messages/s")
     options = parser.parse_args()
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     secret = subprocess.check_output([options.program, "secret", "new"], text=True).strip()
     with tempfile.TemporaryDirectory(prefix="bench-", dir=".") as folder, ExitStack() as stack:
-        servers: dict[str, list[int]] = {}
-        for system in NETWORKS:
-            commands = [server_command(system, number, options.program, folder) for number in (1, 2, 3)]
-            servers[system] = [stack.enter_context(running(command, SECRET_KEY_BASE=secret)) for command in commands]
+        write_equal_terms(folder)
+        clusters: dict[str, Cluster] = {}
+        for system, network in NETWORKS.items():
+            commands = [server_command(system, number, options.program, folder) for number in SERVERS]
+            clusters[system] = Cluster(network, [stack.enter_context(running(command, SECRET_KEY_BASE=secret)) for command in commands])
+        for cluster in clusters.values():
             for replicas in (3, 1):
-                create_stream(system, replicas)
-        print("| row | per second, Bellwether / NATS | ratio | CPU for each, µs | median wait, µs | p99, µs |")
-        print("| --- | --- | --- | --- | --- | --- |")
-        for name in options.only:
-            row = ROWS[name]
-            systems = ["Bellwether"] if row.mode in ("http", "websocket") else list(NETWORKS)
-            passes: dict[str, list[Figures]] = {system: [] for system in systems}
-            for system in systems * options.passes:
-                passes[system].append(measure(options.load, system, servers[system], row, options.seconds))
-            print(report(name, row, passes), flush=True)
+                create_stream(cluster, replicas)
+        if options.only:
+            compare(options.load, clusters, options.only, options.passes, options.seconds)
+        if options.light:
+            print_header("% of a core, for three servers", *clusters)
+            # Idle comes last, when the work that the floods have left is done.
+            for name, rate in (("1,000 messages/s", 1000), ("idle", 0)):
+                print_row(name, *(f"{percent_of_core(cluster, rate, options.light):.1f}" for cluster in clusters.values()))
 
 
 if __name__ == "__main__":

@@ -102,3 +102,13 @@ def alert_p99(publisher: socket.socket, subscriber: socket.socket, seconds: int)
                 subscriber.sendall(b"PONG\r\n")
     took = [arrived.get(number, time.monotonic()) - at for number, at in enumerate(sent)]
     return statistics.quantiles(took, n=100)[-1] * 1000
+
+
+def processor_seconds(processes: list[int]) -> float:
+    """What the processes have used so far, including their threads that have ended."""
+    clock, seconds = ctypes.c_int(), 0.0
+    for process in processes:
+        if ctypes.CDLL(None).clock_getcpuclockid(process, ctypes.byref(clock)) != 0:
+            raise OSError("a server has ended")
+        seconds += time.clock_gettime(clock.value)
+    return seconds

@@ -6,7 +6,6 @@ At the end, the uplink of the first site is narrowed, and alerts cross it: alone
 """
 
 import argparse
-import ctypes
 import json
 import multiprocessing
 import os
@@ -18,7 +17,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from sites import SITES, alert_p99, command, connect, host, inside, read, run, start
+from sites import SITES, alert_p99, command, connect, host, inside, processor_seconds, read, run, start
 
 SERVERS = range(7)
 PAYLOAD = b"x" * 128
@@ -68,12 +67,7 @@ def counters(processes: list[int]) -> tuple[int, float]:
     """Bytes that have left a site, and CPU seconds of the processes."""
     rows = [line.split(":") for line in Path("/proc/self/net/dev").read_text().splitlines()[2:]]
     sent = sum(int(numbers.split()[0]) for name, numbers in rows if name.strip().startswith("site"))
-    clock, seconds = ctypes.c_int(), 0.0
-    for process in processes:
-        if ctypes.CDLL(None).clock_getcpuclockid(process, ctypes.byref(clock)) != 0:
-            raise OSError("a server has ended")
-        seconds += time.clock_gettime(clock.value)
-    return sent, seconds
+    return sent, processor_seconds(processes)
 
 
 def flood(publisher: socket.socket, subscriber: socket.socket) -> None:
