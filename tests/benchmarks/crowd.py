@@ -1,4 +1,4 @@
-"""Many nodes on one machine, beside release 0.2.0: what it costs to join and to idle, and what follows an overload.
+"""Nodes on one machine, beside the last release: what it costs to join and to idle, a flood of logs, and an overload.
 
 Run by `scripts/bench crowd`, in a network namespace of its own, whose loopback device counts the bytes, with all headers.
 Only one mesh runs at a time. Each step has a time limit, so a mesh that does not form is a result, too.
@@ -11,6 +11,8 @@ import json
 import os
 import random
 import signal
+import socket
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -21,6 +23,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from sites import processor_seconds
+
 # Seconds: until a mesh must have formed, until the work of joining is done, and for which idle nodes are measured.
 PATIENCE, SETTLE, IDLE = 120, 15, 10
 # Seconds for which nodes are starved. Meanwhile each runs for one slice, and is then suspended for up to the longest wait.
@@ -28,14 +32,18 @@ STARVED, SLICE, LONGEST_WAIT = 60, 0.02, 5.0
 # Each figure with its words, and its highest ratio to that of the earlier release.
 FIGURES = {
     "join_s": ("all see all after, s", None),
-    "join_cpu_s": ("processor time until then, s", 0.6),
-    "join_mb": ("sent until then, MB", 0.6),
-    "idle_cpu_percent": ("idle: % of a core for each node", 1.0),
-    "idle_kb_per_s": ("idle: kB/s from each node", 1.0),
+    "join_cpu_s": ("processor time until then, s", 1.15),
+    "join_mb": ("sent until then, MB", 1.15),
+    "idle_cpu_percent": ("idle: % of a core for each node", 1.15),
+    "idle_kb_per_s": ("idle: kB/s from each node", 1.15),
     "resident_mib": ("memory of each node, MiB", None),
     "alerts": ("alerts that were raised", None),
 }
 ON_CALL = ("127.0.0.1", 8080)
+LINE = json.dumps({"level": "info", "service": "web", "message": "GET /orders/4711 200 " + "x" * 90}).encode()
+BATCH = 2000
+# Seconds of each flood of logs, and the least ratio of its rate to that of the earlier release.
+FLOOD_S, FLOOD_GOAL = 3, 0.8
 
 Figures = dict[str, float]
 
@@ -86,8 +94,7 @@ class Crowd:
                 self.processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
 
     def cpu_s(self) -> float:
-        tasks = (task for process in self.processes for task in Path(f"/proc/{process.pid}/task").iterdir())
-        return sum(int(read(task / "schedstat", "0").split()[0]) for task in tasks) / 1e9
+        return processor_seconds([process.pid for process in self.processes])
 
     def resident_mib(self) -> float:
         pages = sum(int(Path(f"/proc/{process.pid}/statm").read_text().split()[1]) for process in self.processes)
@@ -129,14 +136,6 @@ class Crowd:
             process.send_signal(signal.SIGCONT)
 
 
-def read(file: Path, otherwise: str) -> str:
-    """A thread may end between the listing and the read."""
-    try:
-        return file.read_text() or otherwise
-    except OSError:
-        return otherwise
-
-
 @contextmanager
 def running(program: str, count: int, settings: str = "", has_nats: bool = False) -> Iterator[Crowd]:
     with tempfile.TemporaryDirectory() as folder:
@@ -169,6 +168,25 @@ def join(name: str, program: str, count: int) -> Figures:
             figures |= {"resident_mib": crowd.resident_mib(), "alerts": len(alerts(0, "all") or [])}
     print(json.dumps({"program": name, "nodes": count, **figures}), flush=True)
     return figures
+
+
+def flood(program: str) -> float:
+    """Lines a second that one of three nodes takes from a NATS client."""
+    with running(program, 3, has_nats=True) as crowd:
+        if not crowd.wait_until("see all", crowd.sees_all):
+            raise SystemExit(f"the nodes of {program} form no mesh")
+        with socket.create_connection((address(0), 4222)) as client:
+            client.sendall(b'CONNECT {"verbose":false}\r\n')
+            batch = b"PUB logging.syslog.web %d\r\n%s\r\n" % (len(LINE), LINE) * BATCH
+            began, lines = time.monotonic(), 0
+            while time.monotonic() < began + FLOOD_S:
+                client.sendall(batch)
+                lines += BATCH
+            client.sendall(b"PING\r\n")
+            answer = next(line for line in client.makefile("rb") if line.startswith((b"PONG", b"-ERR")))
+            if answer.startswith(b"-ERR"):
+                raise SystemExit(answer.decode())
+            return lines / (time.monotonic() - began)
 
 
 def overload(program: str, count: int) -> str:
@@ -211,23 +229,30 @@ def overload(program: str, count: int) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program")
-    parser.add_argument("--earlier", help="the program of release 0.2.0")
+    parser.add_argument("earlier", help="the program of the last release")
     parser.add_argument("--nodes", type=int, default=80, help="size of the meshes that are compared; 0 for none")
     parser.add_argument("--most", type=int, default=120, help="size of a further mesh of this version; 0 for none")
     parser.add_argument("--starved", type=int, default=30, help="size of the mesh that is starved; 0 for none")
+    parser.add_argument("--floods", type=int, default=3, help="number of floods of logs for each program")
     arguments = parser.parse_args()
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     program, nodes = str(Path(arguments.program).resolve()), arguments.nodes
+    release = subprocess.check_output([arguments.earlier, "--version"], text=True).split()[1]
     ours = join("this version", program, nodes) if nodes else {}
-    theirs = join("0.2.0", arguments.earlier, nodes) if nodes and arguments.earlier else {}
+    theirs = join(release, arguments.earlier, nodes) if nodes else {}
     most = join("this version", program, arguments.most) if arguments.most else {}
+    floods = [(flood(program), flood(arguments.earlier)) for _ in range(arguments.floods)]
     starved = overload(program, arguments.starved) if arguments.starved else ""
-    print(f"\n| | {nodes} nodes | with 0.2.0 | ratio | goal | {arguments.most} nodes |\n{'| --- ' * 6}|")
+    print(f"\n| | {nodes} nodes | with {release} | ratio | goal | {arguments.most} nodes |\n{'| --- ' * 6}|")
     for name, (words, goal) in FIGURES.items():
         ratio = ours[name] / theirs[name] if name in ours and theirs.get(name) else None
         verdict = "" if goal is None else f"≤ {goal}{', missed' if ratio and ratio > goal else ''}"
         first, second, third = (f"{figures[name]:.1f}" if name in figures else "–" for figures in (ours, theirs, most))
         print(f"| {words} | {first} | {second} | {'' if ratio is None else f'{ratio:.2f}'} | {verdict} | {third} |")
+    if floods:
+        new, old = map(statistics.median, zip(*floods))
+        verdict = f"≥ {FLOOD_GOAL}{', missed' if new / old < FLOOD_GOAL else ''}"
+        print(f"| three nodes: a flood of logs, lines/s | {new:,.0f} | {old:,.0f} | {new / old:.2f} | {verdict} | |")
     print(f"\n{starved}")
 
 

@@ -1,4 +1,4 @@
-"""Servers and NATS clients in sites, each of which is a network namespace. For the benchmarks `zones` and `lines`."""
+"""Servers and NATS clients in sites, each of which is a network namespace. Shared by the benchmarks."""
 
 import ctypes
 import json

@@ -17,7 +17,18 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from sites import SITES, alert_p99, command, connect, host, inside, processor_seconds, read, run, start
+from sites import (
+    SITES,
+    alert_p99,
+    command,
+    connect,
+    host,
+    inside,
+    processor_seconds,
+    read,
+    run,
+    start,
+)
 
 SERVERS = range(7)
 PAYLOAD = b"x" * 128

@@ -7,7 +7,7 @@ mod report;
 mod spread;
 mod status_line;
 
-pub use self::format::{count, hundredths, mebibytes, microseconds, milliseconds, nanoseconds, per_cent, seconds};
+pub use self::format::{count, hundredths, mebibytes, microseconds, milliseconds};
 pub use self::machine::Machine;
 pub use self::report::{Measurement, Report, cells};
 pub use self::spread::{Spread, percentile};

@@ -9,7 +9,6 @@
 pub mod benchmark;
 mod client;
 pub mod clock;
-pub mod cpu;
 pub mod deadline;
 pub mod embedded;
 pub mod environment;

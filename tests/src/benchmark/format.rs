@@ -19,29 +19,14 @@ pub fn microseconds(ns: f64) -> String {
     format!("{:.0} µs", ns / 1e3)
 }
 
-/// Formats whole nanoseconds.
-pub fn nanoseconds(ns: f64) -> String {
-    format!("{ns:.0} ns")
-}
-
 /// Formats whole milliseconds.
 pub fn milliseconds(ms: f64) -> String {
     format!("{ms:.0} ms")
 }
 
-/// Formats seconds with one decimal.
-pub fn seconds(s: f64) -> String {
-    format!("{s:.1} s")
-}
-
 /// Formats bytes as mebibytes.
 pub fn mebibytes(bytes: f64) -> String {
     format!("{:.1} MiB", bytes / 1024.0 / 1024.0)
-}
-
-/// Formats a fraction as whole per cent.
-pub fn per_cent(fraction: f64) -> String {
-    format!("{:.0} %", fraction * 100.0)
 }
 
 #[cfg(test)]
@@ -51,7 +36,6 @@ mod tests {
     #[test]
     fn numbers_are_shortened() {
         assert_eq!(microseconds(1_700.0), "2 µs");
-        assert_eq!(per_cent(0.614), "61 %");
         assert_eq!(mebibytes(1_572_864.0), "1.5 MiB");
         assert_eq!([999.0, 12_345.0].map(count), ["999", "12 k"]);
     }

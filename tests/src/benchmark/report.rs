@@ -56,7 +56,7 @@ impl Report {
     }
 
     /// Adds a measurement as a line of JSON.
-    pub fn add_measurement(&mut self, mut measurement: Measurement) {
+    fn add_measurement(&mut self, mut measurement: Measurement) {
         measurement.bench = self.bench;
         let line = serde_json::to_string(&measurement);
         self.lines.push(line.expect("plain values become JSON"));

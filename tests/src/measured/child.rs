@@ -47,12 +47,6 @@ impl Child {
         Ok(self.answer("cpu").await?.parse()?)
     }
 
-    /// Resident memory of the process in bytes.
-    pub async fn resident_bytes(&mut self) -> anyhow::Result<u64> {
-        self.command(Command::Resident).await?;
-        Ok(self.answer("resident").await?.parse()?)
-    }
-
     /// Sends a command.
     pub async fn command(&mut self, command: Command) -> anyhow::Result<()> {
         let line = serde_json::to_string(&command)? + "\n";

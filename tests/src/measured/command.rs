@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 
 use crate::clock::cpu_ns;
-use crate::memory::resident;
 
 /// A command.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -21,8 +20,6 @@ pub enum Command {
     Report,
     /// Report the CPU time that the process has used. [`Commands`] answers it.
     Cpu,
-    /// Report the resident memory of the process. [`Commands`] answers it.
-    Resident,
 }
 
 /// The messages to publish.
@@ -53,7 +50,6 @@ impl Commands {
         while let Some(line) = self.lines.next_line().await? {
             match serde_json::from_str::<Command>(&line)? {
                 Command::Cpu => println!("cpu {}", cpu_ns()),
-                Command::Resident => println!("resident {}", resident(std::process::id())),
                 command => return Ok(Some(command)),
             }
         }

@@ -1,4 +1,4 @@
-//! The three measured processes of most benchmarks.
+//! The three measured processes of `scripts/bench peers`.
 
 use anyhow::ensure;
 use tempfile::TempDir;
@@ -51,15 +51,6 @@ impl Trio {
             cpu_ns,
             latencies_ns,
         })
-    }
-
-    /// Resident memory in bytes of the largest of the three.
-    pub async fn resident_bytes(&mut self) -> anyhow::Result<u64> {
-        let mut largest = 0;
-        for child in self.subscribers.iter_mut().chain([&mut self.publisher]) {
-            largest = child.resident_bytes().await?.max(largest);
-        }
-        Ok(largest)
     }
 
     async fn cpu_ns(&mut self) -> anyhow::Result<u64> {

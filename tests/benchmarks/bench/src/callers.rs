@@ -17,7 +17,6 @@ pub(crate) trait Caller: Send + 'static {
 /// The calls of all clients in one measurement.
 pub(crate) struct Calls {
     pub(crate) per_s: f64,
-    pub(crate) p50_ns: f64,
     pub(crate) p99_ns: f64,
 }
 
@@ -46,7 +45,6 @@ pub(crate) async fn run<C: Caller>(callers: &mut Vec<C>, duration: Duration) -> 
     all.sort_unstable();
     Ok(Calls {
         per_s: all.len() as f64 / seconds,
-        p50_ns: percentile(&all, 500) as f64,
         p99_ns: percentile(&all, 990) as f64,
     })
 }

@@ -27,12 +27,9 @@ use crate::jetstream;
 
 pub(crate) const INSTANCE: Instance = Instance::Audit;
 /// The messages that each system stores in each pass.
-const CASES: [Case; 7] = [
+const CASES: [Case; 4] = [
     Case::new(1, 128),
-    Case::new(16, 128),
     Case::new(256, 128),
-    Case::new(1, 1024),
-    Case::new(16, 1024),
     Case::new(256, 1024),
     Case {
         together: 256,
@@ -40,9 +37,9 @@ const CASES: [Case; 7] = [
     },
 ];
 /// The case for which goals are set: many publishers.
-const MANY: usize = 2;
+const MANY: usize = 1;
 /// Number and payload size of the messages that are read back.
-const REPLAYS: [(usize, usize); 2] = [(400_000, 128), (100_000, 1024)];
+const REPLAYS: [(usize, usize); 2] = [(200_000, 128), (50_000, 1024)];
 
 /// Results of all passes.
 #[derive(Default)]
@@ -59,7 +56,7 @@ struct Results {
 pub(crate) async fn measure(options: &Disk, passes: usize, status: &StatusLine) -> anyhow::Result<Report> {
     let server = version(jetstream::PROGRAM).await;
     let settings = json!({
-        "instance": INSTANCE.name(), "pass_ms": PASS.as_millis() as u64, "stored_gb": options.stored_gb,
+        "instance": INSTANCE.name(), "pass_ms": PASS.as_millis() as u64, "stored_mb": options.stored_mb,
         "nats_server": server,
     });
     let mut report = Report::new("disk", settings);
@@ -75,18 +72,18 @@ pub(crate) async fn measure(options: &Disk, passes: usize, status: &StatusLine) 
     for pass in 1..=passes {
         one_pass(&mut results, status, &format!("disk: pass {pass} of {passes}")).await?;
     }
-    let gb = options.stored_gb;
-    status.show(format_args!("disk: storing {gb} GB"));
+    let mb = options.stored_mb;
+    status.show(format_args!("disk: storing {mb} MB"));
     let [empty, large] = [temporary()?, temporary()?];
-    folder::fill(large.path(), u64::from(gb) * 1_000_000_000).await?;
+    folder::fill(large.path(), u64::from(mb) * 1_000_000).await?;
     for pass in 1..=passes {
-        status.show(format_args!("disk: start {pass} of {passes} with {gb} GB"));
+        status.show(format_args!("disk: start {pass} of {passes} with {mb} MB"));
         for (folder, starts) in [&empty, &large].into_iter().zip(&mut results.starts) {
             starts.push(folder::start(folder.path()).await?);
         }
     }
     report_stored(&results, server.as_deref(), &mut report);
-    report_rest(&results, gb, &mut report);
+    report_rest(&results, mb, &mut report);
     Ok(report)
 }
 
@@ -143,17 +140,11 @@ fn report_stored(results: &Results, server: Option<&str>, report: &mut Report) {
          `sync_interval: always`.",
         server.unwrap_or("not installed")
     ));
-    let systems = results.stored.iter().map(|(system, _)| system.name().to_owned());
-    let header: Vec<String> = ["payload", "publishers", "at once"].map(str::to_owned).into();
-    let header: Vec<String> = header.into_iter().chain(systems).collect();
     for (metric, unit, of, shown) in METRICS {
-        let mut rows = vec![header.clone()];
+        let systems = results.stored.iter().map(|(system, _)| system.name().to_owned());
+        let mut rows = vec![std::iter::once(metric.replace('_', " ")).chain(systems).collect()];
         for (nth, case) in CASES.iter().enumerate() {
-            let mut row = vec![
-                format!("{} B", case.payload_bytes),
-                case.publishers.to_string(),
-                case.together.to_string(),
-            ];
+            let mut row = vec![case.to_string()];
             for (system, cases) in &results.stored {
                 let spread = cases.get(nth).into_iter().flatten().map(of).collect();
                 let measurement = Measurement::new(system.name(), metric, unit, spread)
@@ -164,7 +155,6 @@ fn report_stored(results: &Results, server: Option<&str>, report: &mut Report) {
             }
             rows.push(row);
         }
-        report.paragraph(format_args!("{}:", metric.replace('_', " ")));
         report.table(&rows);
     }
     report_goals(results, report);
@@ -173,14 +163,13 @@ fn report_stored(results: &Results, server: Option<&str>, report: &mut Report) {
 /// Name, unit, where it is in a result, and how it is shown.
 type Metric = (&'static str, &'static str, fn(&Stored) -> f64, fn(f64) -> String);
 
-const METRICS: [Metric; 3] = [
+const METRICS: [Metric; 2] = [
     (
         "messages_stored_per_second",
         "1/s",
         |stored| stored.messages_per_s,
         count,
     ),
-    ("median_wait", "ns", |stored| stored.p50_ns, microseconds),
     ("wait_p99", "ns", |stored| stored.p99_ns, microseconds),
 ];
 
@@ -208,7 +197,7 @@ fn report_goals(results: &Results, report: &mut Report) {
     }
 }
 
-fn report_rest(results: &Results, gb: u16, report: &mut Report) {
+fn report_rest(results: &Results, mb: u32, report: &mut Report) {
     let mut rows = vec![cells(["read from disk after a restart", "messages/s"])];
     for ((_, payload_bytes), passes) in REPLAYS.into_iter().zip(&results.replays) {
         let measurement = Measurement::new("replay", "delivered", "1/s", passes.iter().copied().collect());
@@ -217,13 +206,13 @@ fn report_rest(results: &Results, gb: u16, report: &mut Report) {
     }
     report.table(&rows);
     let mut rows = vec![cells(["`bellwether start` with", "listens after", "memory then"])];
-    for (stored_gb, starts) in [0, gb].into_iter().zip(&results.starts) {
+    for (stored_mb, starts) in [0, mb].into_iter().zip(&results.starts) {
         let mut cell = |metric: &str, unit, format, of: fn(&Start) -> f64| {
             let measurement = Measurement::new("start", metric, unit, starts.iter().map(of).collect());
-            report.cell(measurement.with("stored_gb", stored_gb), format)
+            report.cell(measurement.with("stored_mb", stored_mb), format)
         };
         rows.push(vec![
-            format!("{stored_gb} GB on disk"),
+            format!("{stored_mb} MB on disk"),
             cell("listening", "ms", milliseconds, |start| start.listening_ms),
             cell("resident", "bytes", mebibytes, |start| start.resident_bytes),
         ]);

@@ -31,31 +31,12 @@ pub(crate) struct JetStreamServer {
 impl JetStreamServer {
     /// Starts a server that keeps its streams in a folder. It syncs each message, or as often as by default.
     pub(crate) async fn start(folder: &Path, syncs_each: bool) -> anyhow::Result<Self> {
-        Self::start_with(folder, syncs_each, "").await
-    }
-
-    /// Starts a cluster of three servers, named `0`, `1` and `2`. They may not have a leader yet.
-    pub(crate) async fn cluster(folder: &Path, syncs_each: bool) -> anyhow::Result<Vec<Self>> {
-        let addresses = [(); 3].map(|()| port::free_on_loopback());
-        let routes = json!(addresses.map(|address| format!("nats://{address}")));
-        let mut servers = Vec::new();
-        for (name, address) in addresses.iter().enumerate() {
-            let folder = folder.join(name.to_string());
-            std::fs::create_dir(&folder)?;
-            let cluster = format!("cluster {{\n  name: bench\n  listen: \"{address}\"\n  routes: {routes}\n}}\n");
-            let settings = format!("server_name: \"{name}\"\n{cluster}");
-            servers.push(Self::start_with(&folder, syncs_each, &settings).await?);
-        }
-        Ok(servers)
-    }
-
-    async fn start_with(folder: &Path, syncs_each: bool, settings: &str) -> anyhow::Result<Self> {
         let address = port::free_on_loopback();
         let sync = if syncs_each { "sync_interval: always" } else { "" };
         let store = folder.display();
         let config = format!("listen: \"{address}\"\njetstream {{\n  store_dir: \"{store}\"\n  {sync}\n}}\n");
         let file = folder.join("nats.conf");
-        std::fs::write(&file, config + settings)?;
+        std::fs::write(&file, config)?;
         let mut command = Command::new(find_installed(PROGRAM).context("nats-server is not installed")?);
         command
             .arg("--config")

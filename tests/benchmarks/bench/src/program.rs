@@ -11,14 +11,12 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr};
 use tokio::time::{Duration, Instant, timeout};
 
-use crate::process::node::SECRET;
-
-/// Longer than a start takes on a machine where a hundred nodes start.
+pub(crate) const SECRET: &str = "the cluster secret of the benchmark's own mesh";
+/// Longer than a start takes with a large folder.
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// A running node. Killed when dropped.
 pub(crate) struct Program {
-    pub(crate) began: Instant,
     /// Time from its start until it reported its addresses.
     pub(crate) listening: Duration,
     pub(crate) mesh: SocketAddr,
@@ -31,12 +29,8 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(crate) async fn start(name: &str, folder: &Path, seed: Option<SocketAddr>) -> anyhow::Result<Self> {
-        Self::start_with(name, folder, seed, &[]).await
-    }
-
     /// Starts a node with these settings in its environment.
-    pub(crate) async fn start_with(
+    pub(crate) async fn start(
         name: &str,
         folder: &Path,
         seed: Option<SocketAddr>,
@@ -62,7 +56,6 @@ impl Program {
         let line = timeout(WITHIN, started(&mut log)).await;
         let line = line.with_context(|| format!("{name} did not start"))??;
         Ok(Self {
-            began,
             listening: began.elapsed(),
             mesh: address(&line, "mesh=\"").context("no address for nodes")?,
             http: address(&line, "http=\"http://").context("no address for clients")?,

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 const PAYLOAD_BYTES: usize = 128;
 /// Messages that are worked on in each measurement.
-const MESSAGES: u64 = 200_000;
+const MESSAGES: u64 = 100_000;
 /// Messages that wait when memory is measured.
 const WAITING: u64 = 1_000_000;
 const WORKERS: [usize; 2] = [1, 10];

@@ -4,7 +4,6 @@
 mod bucket;
 mod expect;
 mod moving;
-mod publish;
 mod read;
 mod results;
 mod system;
@@ -27,7 +26,7 @@ use crate::callers::{self, Caller, Calls};
 
 const PAYLOAD: &[u8] = &[b'x'; 128];
 /// Duration of one turn.
-const TURN: Duration = Duration::from_secs(2);
+const TURN: Duration = Duration::from_millis(700);
 
 /// A run of the benchmark.
 struct Run<'a> {
@@ -55,8 +54,6 @@ pub(crate) async fn measure(options: &Streams, passes: usize, status: &StatusLin
     for part in parts {
         run.cached.clear();
         match part {
-            StreamsPart::Publish => publish::measure(&mut run, &publish::WITHOUT_COPIES).await?,
-            StreamsPart::Copies => publish::measure(&mut run, &publish::WITH_COPIES).await?,
             StreamsPart::Expect => expect::measure(&mut run).await?,
             StreamsPart::Read => read::measure(&mut run, *messages).await?,
             StreamsPart::Bucket => bucket::measure(&mut run, *keys).await?,

@@ -13,7 +13,7 @@ use crate::system::System;
 #[derive(Debug, Parser)]
 #[command(
     name = "scripts/bench peers",
-    about = "Compare Bellwether with other systems on this machine: from one process to two others over loopback",
+    about = "Compare Bellwether with Zenoh on this machine: from one process to two others over loopback",
     args_conflicts_with_subcommands = true
 )]
 pub(crate) struct Arguments {
@@ -30,7 +30,7 @@ pub(crate) struct Arguments {
     pub(crate) role: Option<Role>,
 }
 
-/// The hidden commands, with which this program starts itself again.
+/// The hidden command, with which this program starts itself again.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Role {
     /// One of the three measured processes
@@ -38,13 +38,6 @@ pub(crate) enum Role {
     Process {
         #[arg(value_parser = read_spec::<ProcessSpec>)]
         spec: ProcessSpec,
-    },
-    /// A server that must not outlive the benchmark
-    #[command(hide = true)]
-    Server {
-        program: PathBuf,
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
     },
 }
 
@@ -56,7 +49,7 @@ pub(crate) struct ProcessSpec {
     pub(crate) index: u8,
     /// A folder shared by the three processes.
     pub(crate) folder: PathBuf,
-    /// The address on which this process listens, or that of its server.
+    /// The address on which this process listens.
     pub(crate) address: SocketAddr,
     /// The addresses of the processes started before this one.
     pub(crate) earlier: Vec<SocketAddr>,
@@ -71,37 +64,5 @@ impl ProcessSpec {
     /// The name of the process: `a`, `b` or `c`.
     pub(crate) fn name(&self) -> String {
         char::from(b'a' + self.index).to_string()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(words: &[&str]) -> Result<Arguments, String> {
-        let words = std::iter::once(&"scripts/bench peers").chain(words);
-        Arguments::try_parse_from(words).map_err(|err| err.to_string())
-    }
-
-    #[test]
-    fn systems_can_be_selected() {
-        assert!(parse(&[]).is_ok_and(|all| all.only.is_empty() && all.passes == 5 && all.pass_ms == 3_000));
-        let some = parse(&["--only", "nats,bellwether", "--passes", "1"]);
-        assert!(some.is_ok_and(|some| some.only == [System::Nats, System::Bellwether] && some.passes == 1));
-        let err = parse(&["--only", "redis"]).expect_err("the system is unknown");
-        assert!(
-            err.contains("bellwether, zenoh-tcp, zenoh-quic, nats, bellwether-nats"),
-            "{err}"
-        );
-    }
-
-    #[test]
-    fn the_arguments_of_a_server_are_passed_unchanged() {
-        let server = parse(&["server", "/usr/sbin/nats-server", "--port", "1"]);
-        let Ok(Some(Role::Server { program, arguments })) = server.map(|read| read.role) else {
-            panic!("not a server");
-        };
-        assert_eq!(program, PathBuf::from("/usr/sbin/nats-server"));
-        assert_eq!(arguments, ["--port", "1"]);
     }
 }

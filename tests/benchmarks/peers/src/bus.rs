@@ -3,7 +3,6 @@
 //! The publisher, the subscribers and their checks are the same for all systems. Only this module differs.
 
 mod bellwether;
-pub(crate) mod nats;
 mod zenoh;
 
 use std::convert::Infallible;
@@ -12,7 +11,6 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 use self::bellwether::BellwetherBus;
-use self::nats::NatsBus;
 use self::zenoh::ZenohBus;
 use crate::arguments::{PUBLISHER, ProcessSpec};
 use crate::system::System;
@@ -23,7 +21,6 @@ use crate::system::System;
 pub(crate) enum Bus {
     Bellwether(BellwetherBus),
     Zenoh(ZenohBus),
-    Nats(NatsBus),
 }
 
 /// Receives payloads, on any thread of the system.
@@ -36,13 +33,12 @@ pub(crate) trait Inbox: Send + Sync + 'static {
 pub(crate) type Arrivals = JoinHandle<anyhow::Result<Infallible>>;
 
 impl Bus {
-    /// Starts to listen, or connects to the server.
+    /// Starts to listen.
     pub(crate) async fn join(spec: &ProcessSpec) -> anyhow::Result<Self> {
         Ok(match spec.system {
             System::Bellwether => Self::Bellwether(BellwetherBus::join(spec).await?),
             System::ZenohTcp => Self::Zenoh(ZenohBus::join(spec, "tcp").await?),
             System::ZenohQuic => Self::Zenoh(ZenohBus::join(spec, "quic").await?),
-            System::Nats | System::BellwetherNats => Self::Nats(NatsBus::join(spec).await?),
         })
     }
 
@@ -51,16 +47,14 @@ impl Bus {
         match self {
             Self::Bellwether(bus) => bus.subscribe(inbox).await,
             Self::Zenoh(bus) => bus.subscribe(inbox).await,
-            Self::Nats(bus) => bus.subscribe(inbox).await,
         }
     }
 
-    /// Publishes one message. Waits if the system applies back-pressure.
-    pub(crate) async fn publish(&mut self, payload: Vec<u8>) -> anyhow::Result<()> {
+    /// Publishes one message. Blocks if the system applies back-pressure.
+    pub(crate) fn publish(&mut self, payload: Vec<u8>) -> anyhow::Result<()> {
         match self {
             Self::Bellwether(bus) => bus.publish(payload),
             Self::Zenoh(bus) => bus.publish(payload),
-            Self::Nats(bus) => bus.publish(payload).await,
         }
     }
 }

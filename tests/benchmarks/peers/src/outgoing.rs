@@ -65,6 +65,6 @@ pub(crate) struct BusSender {
 
 impl Sender for BusSender {
     async fn send(&mut self, payload: Payload) -> anyhow::Result<()> {
-        self.bus.publish(payload.to_bytes(self.bytes)).await
+        self.bus.publish(payload.to_bytes(self.bytes))
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn run(spec: &ProcessSpec) -> anyhow::Result<()> {
 }
 
 /// Makes the system kill this process when its parent ends for any reason.
-pub(crate) fn die_with_parent() -> anyhow::Result<()> {
+fn die_with_parent() -> anyhow::Result<()> {
     Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 

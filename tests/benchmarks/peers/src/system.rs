@@ -14,8 +14,6 @@ pub(crate) enum System {
     Bellwether,
     ZenohTcp,
     ZenohQuic,
-    Nats,
-    BellwetherNats,
 }
 
 impl System {
@@ -25,8 +23,6 @@ impl System {
             Self::Bellwether => "Bellwether, three nodes",
             Self::ZenohTcp => "Zenoh, three peers, TCP",
             Self::ZenohQuic => "Zenoh, three peers, QUIC",
-            Self::Nats => "NATS, three servers and their clients",
-            Self::BellwetherNats => "Bellwether, three nodes and NATS clients",
         }
     }
 
@@ -45,24 +41,13 @@ impl System {
             }
             Self::ZenohTcp => format!("embedded; not encrypted, not signed. {zenoh}"),
             Self::ZenohQuic => format!("embedded; encrypted, the listener authenticated; not signed. {zenoh}"),
-            Self::Nats => format!(
-                "a full mesh of three servers of defaults, a client at each: async-nats {} on one thread; not encrypted, \
-                 not signed; core NATS, flushed as the client likes, up to {} messages pending",
-                version::of("async-nats"),
-                crate::bus::nats::PENDING
-            ),
-            Self::BellwetherNats => {
-                "three nodes as they are started as programs, with their defaults, and the same clients; between nodes \
-                 authenticated, encrypted and signed"
-                    .to_owned()
-            }
         }
     }
 
     /// Creates the runtime of a measured process. Systems may start threads of their own in addition.
     pub(crate) fn runtime(self) -> std::io::Result<Runtime> {
         match self {
-            Self::Bellwether | Self::BellwetherNats | Self::Nats => Builder::new_current_thread().enable_all().build(),
+            Self::Bellwether => Builder::new_current_thread().enable_all().build(),
             // Zenoh does not support single-threaded runtimes.
             Self::ZenohTcp | Self::ZenohQuic => Builder::new_multi_thread().worker_threads(1).enable_all().build(),
         }

@@ -27,7 +27,7 @@ mod tests {
 
     #[test]
     fn the_lock_file_has_the_compared_systems() {
-        for name in ["async-nats", "bellwether", "zenoh"] {
+        for name in ["bellwether", "zenoh"] {
             assert!(find(LOCK, name).is_some(), "{name}");
         }
     }

@@ -10,8 +10,7 @@ use tokio::time::{Duration, Instant, timeout};
 
 use super::INSTANCE;
 use super::publisher::draft;
-use crate::process::node::SECRET;
-use crate::program::Program;
+use crate::program::{Program, SECRET};
 
 /// The name of all nodes.
 const NAME: &str = "a";
@@ -98,7 +97,7 @@ pub(crate) async fn replay(folder: &Path, messages: usize, payload_bytes: usize)
 
 /// Starts a node as a program, until it serves clients.
 pub(crate) async fn start(folder: &Path) -> anyhow::Result<Start> {
-    let program = Program::start_with(NAME, folder, None, &[KEEP_ALL]).await?;
+    let program = Program::start(NAME, folder, None, &[KEEP_ALL]).await?;
     let start = Start {
         listening_ms: program.listening.as_secs_f64() * 1e3,
         resident_bytes: memory::resident(program.pid()?) as f64,

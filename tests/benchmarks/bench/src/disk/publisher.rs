@@ -11,7 +11,7 @@ use crate::callers::{self, Caller};
 use crate::jetstream::NatsClient;
 
 /// Duration of one measurement.
-pub(crate) const PASS: Duration = Duration::from_millis(750);
+pub(crate) const PASS: Duration = Duration::from_millis(500);
 
 /// The messages to publish.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +25,6 @@ pub(crate) struct Case {
 /// Result of one measurement.
 pub(crate) struct Stored {
     pub(crate) messages_per_s: f64,
-    pub(crate) p50_ns: f64,
     pub(crate) p99_ns: f64,
 }
 
@@ -54,7 +53,12 @@ impl Case {
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} publishers of {} B", self.publishers, self.payload_bytes)
+        let plural = if self.publishers == 1 { "" } else { "s" };
+        write!(f, "{} publisher{plural} of {} B", self.publishers, self.payload_bytes)?;
+        if self.together > 1 {
+            write!(f, ", {} at once", self.together)?;
+        }
+        Ok(())
     }
 }
 
@@ -93,7 +97,6 @@ pub(crate) async fn store(system: &RunningSystem, case: &Case) -> anyhow::Result
     let calls = callers::run(&mut publishers, PASS).await?;
     Ok(Stored {
         messages_per_s: calls.per_s * case.together as f64,
-        p50_ns: calls.p50_ns,
         p99_ns: calls.p99_ns,
     })
 }

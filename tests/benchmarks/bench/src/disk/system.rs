@@ -50,7 +50,7 @@ impl System {
             Self::Embedded => RunningSystem::Embedded(folder::node(folder).await?),
             Self::Program => {
                 let settings = [("BELLWETHER_NATS", "127.0.0.1:0"), folder::KEEP_ALL];
-                RunningSystem::Program(Box::new(Program::start_with("a", folder, None, &settings).await?))
+                RunningSystem::Program(Box::new(Program::start("a", folder, None, &settings).await?))
             }
             Self::JetStreamSynced | Self::JetStream => {
                 let server = JetStreamServer::start(folder, self == Self::JetStreamSynced).await?;

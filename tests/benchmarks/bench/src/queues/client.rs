@@ -20,7 +20,7 @@ pub(super) async fn start(folder: &Path) -> anyhow::Result<Program> {
         ("BELLWETHER_EVENTS_RETAIN_BYTES", "4GiB"),
         ("BELLWETHER_INTEGRATION_ENABLED", "false"),
     ];
-    let node = Program::start_with("a", folder, None, &settings).await?;
+    let node = Program::start("a", folder, None, &settings).await?;
     let client = Client::connect(format!("http://{}", node.http)).await?;
     let group = json!({"instance": "events", "patterns": ["jobs:*"], "max_unacknowledged": 10_000});
     let _: serde_json::Value = client.put("/v1/groups/jobs", group.to_string()).await?;

@@ -29,7 +29,7 @@ impl Caller for User {
 }
 
 pub(super) async fn measure(run: &mut Run<'_>, keys: u64) -> anyhow::Result<()> {
-    let systems = [System::Home, System::JETSTREAM, System::JETSTREAM_SYNCED];
+    let systems = [System::Home, System::JetStream, System::JetStreamSynced];
     let all = start_all(run, &systems, Kept::Bucket, (keys, keys)).await?;
     run.keep_cached(&all);
     for metric in [Metric::Get, Metric::Put] {
@@ -37,7 +37,7 @@ pub(super) async fn measure(run: &mut Run<'_>, keys: u64) -> anyhow::Result<()> 
         // Syncing makes no difference to gets.
         let wanted = all
             .iter()
-            .filter(|running| puts || running.system != System::JETSTREAM_SYNCED);
+            .filter(|running| puts || running.system != System::JetStreamSynced);
         let mut turns = Vec::new();
         for running in wanted.clone() {
             let client = running.client().await?;

@@ -13,7 +13,7 @@ use crate::jetstream::NatsClient;
 use crate::postgres::PostgresClient;
 
 pub(super) const CLIENTS: usize = 64;
-pub(super) const TOPICS: u64 = 100_000;
+pub(super) const TOPICS: u64 = 10_000;
 const INSERT: &str = "INSERT INTO events (topic, version, payload) VALUES ($1, $2, $3)";
 
 struct Appender {
@@ -61,7 +61,7 @@ impl Caller for Appender {
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> anyhow::Result<()> {
-    let systems = [System::Home, System::JETSTREAM_SYNCED, System::Postgres];
+    let systems = [System::Home, System::JetStreamSynced, System::Postgres];
     let all = start_all(run, &systems, Kept::Stream, (TOPICS, TOPICS)).await?;
     let mut turns = Vec::new();
     for running in &all {

@@ -15,9 +15,9 @@ const MOVED_WITHIN: Duration = Duration::from_secs(600);
 /// Pause of the client after each answer, so that it adds little to the stream.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Measures with a hundredth of the messages, a tenth, and all.
+/// Measures with a tenth of the messages, and with all.
 pub(super) async fn measure(run: &mut Run<'_>, messages: u64) -> anyhow::Result<()> {
-    for size in [messages / 100, messages / 10, messages] {
+    for size in [messages / 10, messages] {
         let all = start_all(run, &[SYSTEM], Kept::Stream, (size, size.div_ceil(EVENTS))).await?;
         for to in ["b", "a"].into_iter().cycle().take(run.passes) {
             run.begin_turn(SYSTEM, "moving").await?;

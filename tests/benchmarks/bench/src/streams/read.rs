@@ -60,7 +60,7 @@ impl Caller for Reader {
 pub(super) async fn measure(run: &mut Run<'_>, messages: u64) -> anyhow::Result<()> {
     let topics = messages / EVENTS;
     let messages = topics * EVENTS;
-    let systems = [System::Home, System::JETSTREAM, System::Postgres];
+    let systems = [System::Home, System::JetStream, System::Postgres];
     let all = start_all(run, &systems, Kept::Stream, (messages, topics)).await?;
     run.keep_cached(&all);
     let mut turns = Vec::new();

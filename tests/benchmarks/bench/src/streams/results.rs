@@ -7,21 +7,14 @@ use bellwether_tests::benchmark::{
 };
 
 use super::system::System;
-use super::{expect, publish, read};
+use super::{expect, read};
 
 /// Each row: a metric, Bellwether, the system beside it, and the goal for their ratio.
-const COMPARISONS: [(Metric, System, System, Goal); 15] = {
-    use Goal::{AtLeast, AtMost, None};
-    use System::{Copied, Elsewhere, Home, Postgres};
-    let (default, synced) = (System::JETSTREAM, System::JETSTREAM_SYNCED);
+const COMPARISONS: [(Metric, System, System, Goal); 8] = {
+    use Goal::{AtLeast, AtMost};
+    use System::{Home, Postgres};
+    let (default, synced) = (System::JetStream, System::JetStreamSynced);
     [
-        (Metric::Publishes, Home, default, AtLeast(1.0)),
-        (Metric::Publishes, Home, synced, AtLeast(8.0)),
-        (Metric::Publishes, Elsewhere, default, AtLeast(1.0)),
-        (Metric::Publishes, Elsewhere, synced, AtLeast(8.0)),
-        (Metric::Publishes, Copied, System::jetstream(2, false), None),
-        (Metric::Publishes, Copied, System::jetstream(3, false), None),
-        (Metric::Publishes, Copied, System::jetstream(2, true), None),
         (Metric::Appends, Home, synced, AtLeast(4.0)),
         (Metric::Appends, Home, Postgres, AtLeast(2.0)),
         (Metric::Topic, Home, Postgres, AtMost(1.0)),
@@ -35,7 +28,6 @@ const COMPARISONS: [(Metric, System, System, Goal); 15] = {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Metric {
-    Publishes,
     Appends,
     Topic,
     Consumed,
@@ -52,7 +44,6 @@ pub(super) enum Metric {
 enum Goal {
     AtLeast(f64),
     AtMost(f64),
-    None,
 }
 
 /// The values of each pass, in the order of their first measurement.
@@ -62,7 +53,6 @@ pub(super) struct Results(Vec<(Metric, System, Vec<f64>)>);
 impl fmt::Display for Metric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Publishes => write!(f, "acknowledged publishes/s, {} clients", publish::CLIENTS),
             Self::Appends => write!(
                 f,
                 "appends/s with a condition, {} clients, {} topics",
@@ -83,7 +73,7 @@ impl fmt::Display for Metric {
 impl Metric {
     fn unit(self) -> (&'static str, fn(f64) -> String) {
         match self {
-            Self::Publishes | Self::Appends | Self::Consumed => ("1/s", count),
+            Self::Appends | Self::Consumed => ("1/s", count),
             Self::Topic | Self::Get | Self::Put => ("ns", microseconds),
             Self::Memory => ("B", mebibytes),
             Self::Move(_) | Self::WaitInMove(_) => ("ms", milliseconds),
@@ -97,7 +87,6 @@ impl Goal {
         let (bound, is_met) = match self {
             Self::AtLeast(least) => (format!("≥ {least}"), ratio >= least),
             Self::AtMost(most) => (format!("≤ {most}"), ratio <= most),
-            Self::None => return "–".to_owned(),
         };
         format!("{bound}: {}", if is_met { "met" } else { "**not met**" })
     }

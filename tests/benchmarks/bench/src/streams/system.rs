@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use bellwether_tests::{Client, memory, program};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::time::{Duration, Instant, sleep, timeout};
+use tokio::time::{Duration, Instant, sleep};
 
 use super::{PAYLOAD, Run};
 use crate::jetstream::{self, JetStreamServer, NatsClient};
@@ -20,8 +20,6 @@ use crate::program::Program;
 const AT_ONCE: usize = 1000;
 /// Longest time until servers have found each other and know the stream.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// A cluster without a leader may not answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Events are found by their number, and by their topic. The second index also refuses an unexpected version.
 const TABLE: &str = "CREATE TABLE events (number bigserial PRIMARY KEY, topic text NOT NULL, version bigint NOT NULL, \
@@ -33,13 +31,10 @@ pub(super) enum System {
     Home,
     /// Three nodes. Clients are at the third, and the home is the first.
     Elsewhere,
-    /// Three nodes, and one copy. Clients are at the home.
-    Copied,
-    /// One server, or with more than one replica, three. Clients are at the leader of the stream.
-    JetStream {
-        replicas: usize,
-        syncs_each: bool,
-    },
+    /// One server.
+    JetStream,
+    /// One server that syncs each message.
+    JetStreamSynced,
     Postgres,
 }
 
@@ -60,18 +55,8 @@ pub(super) struct Running {
 
 pub(super) enum Servers {
     Nodes(Vec<Program>),
-    /// The leader of the stream is the first.
-    JetStream(Vec<JetStreamServer>),
+    JetStream(Box<JetStreamServer>),
     Postgres(Box<PostgresServer>),
-}
-
-impl System {
-    pub(super) const JETSTREAM: Self = Self::jetstream(1, false);
-    pub(super) const JETSTREAM_SYNCED: Self = Self::jetstream(1, true);
-
-    pub(super) const fn jetstream(replicas: usize, syncs_each: bool) -> Self {
-        Self::JetStream { replicas, syncs_each }
-    }
 }
 
 impl fmt::Display for System {
@@ -79,14 +64,8 @@ impl fmt::Display for System {
         match *self {
             Self::Home => f.write_str("Bellwether"),
             Self::Elsewhere => f.write_str("Bellwether, not at the home"),
-            Self::Copied => f.write_str("Bellwether, 1 copy"),
-            Self::JetStream { replicas, syncs_each } => {
-                f.write_str("JetStream")?;
-                if replicas > 1 {
-                    write!(f, ", {replicas} replicas")?;
-                }
-                f.write_str(if syncs_each { ", synced" } else { "" })
-            }
+            Self::JetStream => f.write_str("JetStream"),
+            Self::JetStreamSynced => f.write_str("JetStream, synced"),
             Self::Postgres => f.write_str("PostgreSQL"),
         }
     }
@@ -102,11 +81,11 @@ impl Kept {
     }
 
     /// The configuration for JetStream; of a bucket, as its clients send it.
-    fn config(self, replicas: usize) -> Value {
+    fn config(self) -> Value {
         match self {
-            Self::Stream => json!({"name": "bench", "subjects": ["events.bench.*"], "num_replicas": replicas}),
+            Self::Stream => json!({"name": "bench", "subjects": ["events.bench.*"]}),
             Self::Bucket => json!({
-                "name": "KV_bench", "subjects": ["$KV.bench.>"], "num_replicas": replicas, "max_msgs_per_subject": 1,
+                "name": "KV_bench", "subjects": ["$KV.bench.>"], "max_msgs_per_subject": 1,
                 "discard": "new", "allow_direct": true, "allow_rollup_hdrs": true, "deny_delete": true,
             }),
         }
@@ -128,8 +107,8 @@ pub(super) async fn start_all(
                 return Ok(None);
             };
             running.fill(0..messages, topics).await?;
-            if system == System::JETSTREAM_SYNCED {
-                running.restart_synced().await?;
+            if system == System::JetStreamSynced {
+                running = running.restart_synced().await?;
             }
             anyhow::Ok(Some(running))
         };
@@ -153,19 +132,13 @@ impl Running {
         // Not in `/tmp`, which may be in memory.
         let folder = TempDir::with_prefix_in("bench-streams-", ".")?;
         let servers = match system {
-            System::Home | System::Elsewhere | System::Copied => start_nodes(system, kept, folder.path()).await?,
-            System::JetStream { .. } if program::find_installed(jetstream::PROGRAM).is_none() => {
+            System::Home | System::Elsewhere => start_nodes(system, kept, folder.path()).await?,
+            System::JetStream | System::JetStreamSynced if program::find_installed(jetstream::PROGRAM).is_none() => {
                 eprintln!("skipping {system}: nats-server is not installed");
                 return Ok(None);
             }
-            System::JetStream { replicas, syncs_each } => {
-                let servers = match replicas {
-                    // Filling would take minutes with a sync for each message.
-                    1 => vec![JetStreamServer::start(folder.path(), false).await?],
-                    _ => JetStreamServer::cluster(folder.path(), syncs_each).await?,
-                };
-                create_in_jetstream(servers, &kept.config(replicas)).await?
-            }
+            // Filling would take minutes with a sync for each message.
+            System::JetStream | System::JetStreamSynced => start_jetstream(kept, folder.path(), false).await?,
             System::Postgres => match PostgresServer::start(folder.path()).await {
                 Ok(server) => {
                     server.client().await?.run(TABLE).await?;
@@ -185,14 +158,11 @@ impl Running {
         }))
     }
 
-    /// Replaces a single JetStream server by one that syncs each message.
-    async fn restart_synced(&mut self) -> anyhow::Result<()> {
-        std::mem::replace(&mut self.servers, Servers::JetStream(Vec::new()))
-            .stop()
-            .await?;
-        let server = JetStreamServer::start(self.folder.path(), true).await?;
-        self.servers = create_in_jetstream(vec![server], &self.kept.config(1)).await?;
-        Ok(())
+    /// Replaces the JetStream server by a server that syncs each message.
+    async fn restart_synced(mut self) -> anyhow::Result<Self> {
+        self.servers.stop().await?;
+        self.servers = start_jetstream(self.kept, self.folder.path(), true).await?;
+        Ok(self)
     }
 
     /// Adds messages. The message with index `i` is on the topic `i % topics`.
@@ -232,7 +202,7 @@ impl Running {
                 let node = &nodes[if self.system == System::Elsewhere { 2 } else { 0 }];
                 node.nats.context("the node has no listener for NATS clients")
             }
-            Servers::JetStream(servers) => Ok(servers[0].address),
+            Servers::JetStream(server) => Ok(server.address),
             Servers::Postgres(_) => bail!("PostgreSQL has no NATS clients"),
         }
     }
@@ -241,7 +211,7 @@ impl Running {
     pub(super) fn memory(&self) -> anyhow::Result<u64> {
         Ok(memory::resident(match &self.servers {
             Servers::Nodes(nodes) => nodes[0].pid()?,
-            Servers::JetStream(servers) => servers[0].pid()?,
+            Servers::JetStream(server) => server.pid()?,
             Servers::Postgres(_) => bail!("PostgreSQL has several processes"),
         }))
     }
@@ -255,11 +225,7 @@ impl Servers {
                     node.kill().await;
                 }
             }
-            Self::JetStream(servers) => {
-                for server in servers {
-                    server.kill().await;
-                }
-            }
+            Self::JetStream(server) => server.kill().await,
             Self::Postgres(server) => server.stop().await?,
         }
         Ok(())
@@ -276,49 +242,33 @@ async fn start_nodes(system: System, kept: Kept, folder: &Path) -> anyhow::Resul
     let mut nodes: Vec<Program> = Vec::new();
     for name in names {
         let seed = nodes.first().map(|first| first.mesh);
-        nodes.push(Program::start_with(name, folder, seed, &[("BELLWETHER_NATS", "127.0.0.1:0")]).await?);
+        nodes.push(Program::start(name, folder, seed, &[("BELLWETHER_NATS", "127.0.0.1:0")]).await?);
     }
-    let copies = usize::from(system == System::Copied);
     let (path, settings) = match kept {
         Kept::Stream => (
             "/v1/streams/bench",
-            json!({"instance": "events", "patterns": ["bench:*"], "copies": copies}),
+            json!({"instance": "events", "patterns": ["bench:*"], "copies": 0}),
         ),
         Kept::Bucket => ("/v1/kv/bench", json!({})),
     };
     let call = async |node: &Program, request: &str| {
         let answer = Client::connect(node.http).await.call(request).await;
         ensure!(answer.status.is_success(), "{request}: {}", answer.body);
-        Ok(answer.json())
+        Ok(())
     };
     retry(async || call(&nodes[0], &format!("PUT {path} {settings}")).await).await?;
     for node in &nodes {
-        retry(async || {
-            let state = call(node, &format!("GET {path}")).await?;
-            ensure!(
-                copies == 0 || state["missing_copies"] == 0,
-                "copies are missing: {state}"
-            );
-            Ok(())
-        })
-        .await?;
+        retry(async || call(node, &format!("GET {path}")).await).await?;
     }
     Ok(Servers::Nodes(nodes))
 }
 
-/// Creates a stream unless it exists, and waits until it has a leader.
-async fn create_in_jetstream(mut servers: Vec<JetStreamServer>, config: &Value) -> anyhow::Result<Servers> {
+/// Starts a server, and creates the stream unless it exists.
+async fn start_jetstream(kept: Kept, folder: &Path, syncs_each: bool) -> anyhow::Result<Servers> {
+    let (server, config) = (JetStreamServer::start(folder, syncs_each).await?, kept.config());
     let create = format!("$JS.API.STREAM.CREATE.{}", config["name"].as_str().context("no name")?);
-    let leader = retry(async || {
-        let info = timeout(ANSWER_WITHIN, servers[0].client().await?.ask(&create, config)).await??;
-        match servers.len() {
-            1 => Ok(0),
-            _ => Ok(info["cluster"]["leader"].as_str().context("no leader")?.parse()?),
-        }
-    })
-    .await?;
-    servers.swap(0, leader);
-    Ok(Servers::JetStream(servers))
+    retry(async || server.client().await?.ask(&create, &config).await).await?;
+    Ok(Servers::JetStream(Box::new(server)))
 }
 
 /// Repeats an attempt until it succeeds. Returns its last error after [`READY_WITHIN`].
