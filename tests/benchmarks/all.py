@@ -1,15 +1,20 @@
 """Runs the benchmarks that tests/benchmarks/README.md names, and writes their results into that page.
 
 Run by `scripts/bench all`. A result stands between `<!-- COMMAND -->` and `<!-- end -->`. The page is written only after all
-commands have succeeded, so its figures are always those of one run.
+commands have succeeded, so its figures are always those of one commit. Until then, finished results are kept in a file, and
+another run with the same code on the same machine continues with the missing commands.
 """
 
+import argparse
+import hashlib
+import json
 import os
 import platform
 import re
 import subprocess
 import sys
 import textwrap
+import time
 from pathlib import Path
 
 PAGE = Path(__file__).with_name("README.md")
@@ -34,25 +39,40 @@ def machine() -> str:
     )
 
 
-def results(command: str) -> str:
-    """The command, and the tables that it prints."""
+def fingerprint() -> str:
+    """Changes with the machine, the commit, and uncommitted changes of anything but pages."""
+    state = machine() + os.environ.get("SHA256_KERNEL", "") + output("git diff HEAD -- . ':!*.md'")
+    return hashlib.sha256(state.encode()).hexdigest()
+
+
+def run(command: str) -> str | None:
+    """The command with the tables that it prints, or None if it fails."""
     print(f"\n==> {command}", file=sys.stderr)
-    printed = output(command)
-    print(printed, file=sys.stderr)
-    tables = re.findall(r"(?:^\|.*\n?)+", printed, re.MULTILINE)
-    if not tables:
-        raise SystemExit(f"scripts/bench all: `{command}` has printed no table; {PAGE.name} is unchanged")
-    return "\n\n".join([f"`{command}`", *map(str.strip, tables)])
+    began = time.monotonic()
+    done = subprocess.run(command, shell=True, text=True, stdout=subprocess.PIPE, check=False)
+    print(f"{done.stdout}\nexit code {done.returncode} after {time.monotonic() - began:.0f} s", file=sys.stderr)
+    tables = re.findall(r"(?:^\|.*\n?)+", done.stdout, re.MULTILINE)
+    return "\n\n".join([f"`{command}`", *map(str.strip, tables)]) if done.returncode == 0 and tables else None
 
 
 def main() -> None:
-    def replaced(found: re.Match[str]) -> str:
-        return f"<!-- {found[1]} -->\n\n{machine() if found[1] == 'machine' else results(found[1])}\n\n<!-- end -->"
-
-    try:
-        PAGE.write_text(RESULT.sub(replaced, PAGE.read_text()))
-    except subprocess.CalledProcessError as failed:
-        raise SystemExit(f"scripts/bench all: `{failed.cmd}` has failed; {PAGE.name} is unchanged") from None
+    parser = argparse.ArgumentParser(prog="scripts/bench all", description=__doc__)
+    parser.add_argument("kept", type=Path, help="the file for the results of an unfinished run")
+    kept, measured = parser.parse_args().kept, fingerprint()
+    kept.parent.mkdir(parents=True, exist_ok=True)
+    results: dict[str, str] = json.loads(kept.read_text()).get(measured, {}) if kept.exists() else {}
+    results["machine"] = machine()
+    for command in RESULT.findall(PAGE.read_text()):
+        if command not in results and (result := run(command)):
+            if fingerprint() != measured:
+                raise SystemExit(f"scripts/bench all: the code has changed during the run; {PAGE.name} is unchanged")
+            results[command] = result
+            kept.write_text(json.dumps({measured: results}))
+    page = PAGE.read_text()
+    if missing := [command for command in RESULT.findall(page) if command not in results]:
+        raise SystemExit("\n  ".join([f"scripts/bench all: {PAGE.name} is unchanged. Run it again for these commands, which failed:", *missing]))
+    PAGE.write_text(RESULT.sub(lambda found: f"<!-- {found[1]} -->\n\n{results[found[1]]}\n\n<!-- end -->", page))
+    kept.unlink()
     print(f"\n{PAGE.name} is written. Compare its text, and the section Speed of the README, with the new figures.")
 
 

@@ -169,14 +169,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench lines", description=__doc__)
     parser.add_argument("program")
     parser.add_argument("--seconds", type=int, default=15)
-    parser.add_argument("--only", default="", help="the lines whose names contain this text")
+    parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="the lines whose names contain one of these texts")
     parser.add_argument("--carried", action="store_true", help="block UDP, so that the links go through tunnels")
     options = parser.parse_args()
     columns = ["events", "audit", "logging", *(["NATS"] if shutil.which("nats-server") else [])]
     print("| share of the line |", " | ".join(name if name == "NATS" else f"`{name}`" for name in columns), "|")
     print("|" + " --- |" * (len(columns) + 1))
     for name, line in LINES.items():
-        if options.only in name:
+        if any(text in name for text in options.only):
             chosen = replace(line, is_carried=options.carried)
             with ProcessPoolExecutor(len(columns)) as pool:
                 cells = [pool.submit(measure, options.program, column, chosen, options.seconds) for column in columns]
