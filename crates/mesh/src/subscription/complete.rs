@@ -69,6 +69,11 @@ impl CompleteSubscription {
         match from {
             ReplayFrom::Live => places.begin_live(&subscription.positions()),
             ReplayFrom::Resume(positions) => places.begin_after(positions),
+            ReplayFrom::Time(_) => {
+                let members = mesh.map(Mesh::members).unwrap_or_default().into_iter();
+                let others = members.filter(|member| member.state != MemberState::Own);
+                places.begin_unplaced(others.map(|member| (member.node, member.epoch)));
+            }
             // Named, so that a resume reads their earlier epochs, too.
             _ => {
                 let members = mesh.map(Mesh::members).unwrap_or_default().into_iter();
@@ -86,6 +91,13 @@ impl CompleteSubscription {
             look_at: Some(Instant::now()),
             is_finishing: false,
         }
+    }
+
+    /// Leaves out the messages up to these positions, which the reader has already.
+    #[must_use]
+    pub fn skipping(mut self, positions: &[FeedPosition]) -> Self {
+        self.places.skip_through(positions);
+        self
     }
 
     /// The position after all deliveries that were returned, one for each node. [`ReplayFrom::Resume`] continues there.

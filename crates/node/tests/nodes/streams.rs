@@ -11,6 +11,7 @@ mod damage;
 mod disks;
 pub(crate) mod elections;
 mod files;
+mod first_positions;
 pub(crate) mod of_the_mesh;
 mod readers;
 mod successors;

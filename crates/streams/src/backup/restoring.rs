@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::BackupPart;
 use crate::context::{NodeContext, random};
 use crate::directory::Directory;
-use crate::log::{Snapshot, StoredPurge};
+use crate::log::{Progress, Snapshot, StoredPurge};
 use crate::questions::{BackupCursor, RETRY_AFTER};
 use crate::requests::{HOME_BYTES, SetStreamError, StreamError};
 use crate::rules::election::TERMS_AFTER_LOSS;
@@ -334,6 +334,9 @@ impl Restores {
         }
         node.disk.sync_folder(&to)?;
         node.remove_folder(&from)?;
+        // The topics are captured from now on, not from the creation of the saved stream.
+        let (mut exchanges, _) = Progress::read(node, id)?;
+        Progress::first(last, Some(node.broker.timestamp())).write(&mut exchanges)?;
         let (mut journal, ..) = StoredPurge::read_all(node, id)?;
         let purges = |_| removed.purges().collect::<Vec<Purge>>();
         StoredPurge::write(&mut journal, (Snapshot::default(), Erasures { round, ..saved }), purges)

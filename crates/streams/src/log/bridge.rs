@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::context::NodeContext;
 use crate::requests::ORIGIN;
-use crate::rules::StreamId;
+use crate::rules::{Definition, StreamId};
 
 /// Longest wait for a published message.
 const CAPTURED_WITHIN: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ pub(crate) struct Progress {
     pub(crate) published: u64,
     /// Number of the last message when the positions were noted. Messages captured since then have their ids.
     pub(crate) last: u64,
-    /// The position in each feed. `None` before the first subscription.
+    /// The position in each feed. `None` until a subscription has found where `since` is in the feed of the home.
     pub(crate) feeds: Option<Vec<StoredPosition>>,
     /// Of a node without a position, the messages from this time on are captured. Earlier versions have not stored it.
     #[serde(default)]
@@ -88,17 +88,14 @@ pub(crate) enum Phase {
 
 impl Bridge {
     /// Reads how far the bridge was when the node ended. `last` is the last message of the stream.
-    pub(super) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
-        let (mut journal, newest) = Progress::read(node, id)?;
+    pub(super) fn open(node: &NodeContext, definition: &Definition, last: u64) -> io::Result<Self> {
+        let (mut journal, newest) = Progress::read(node, definition.id)?;
         let is_new = newest.is_none();
-        // If a stream has messages but no record of its progress, they all count as published: that is better than
-        // publishing the whole stream again.
-        let progress = newest.unwrap_or(Progress {
-            published: last,
-            last,
-            feeds: None,
-            since: None,
-        });
+        // If a stream has messages but no record of its progress, they all count as exchanged: that is better than
+        // publishing and capturing the whole stream again.
+        let of_empty = (definition.settings.as_ref()).filter(|settings| last <= settings.additions.begins_after);
+        let since = of_empty.map(|settings| settings.additions.captures_from.unwrap_or(definition.created_at));
+        let progress = newest.unwrap_or(Progress::first(last, since));
         if is_new {
             progress.write(&mut journal)?;
         }
@@ -211,6 +208,16 @@ impl Bridge {
 }
 
 impl Progress {
+    /// The first record of a stream whose messages up to `last` are not to be published.
+    pub(crate) fn first(last: u64, since: Option<Timestamp>) -> Self {
+        Self {
+            published: last,
+            last,
+            feeds: None,
+            since,
+        }
+    }
+
     /// Reads the newest record of a stream, if there is one.
     pub(crate) fn read(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
         let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
@@ -233,7 +240,7 @@ impl Progress {
         (self.last, self.published, self.has_position())
     }
 
-    /// Whether there has been a subscription.
+    /// Whether a subscription has noted its positions.
     pub(crate) fn has_position(&self) -> bool {
         self.feeds.is_some()
     }

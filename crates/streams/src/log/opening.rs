@@ -68,7 +68,7 @@ pub(crate) fn open_files(
         *then = then.unknown_after();
         StoredPurge::write(&mut journal, (*then, removed.erasures), |_| removed.purges().collect())?;
     }
-    let bridge = Bridge::open(&node, id, last)?;
+    let bridge = Bridge::open(&node, definition, last)?;
     let folder = folder.join(TOPICS);
     node.disk.create_folder(&folder)?;
     let topics = StreamTopics::open(node.disk.clone(), folder)?;

@@ -22,29 +22,29 @@ const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 /// Adds the messages that are published on the topics of the stream.
 pub(super) async fn capture(stream: &Arc<Stream>) {
     let instance = stream.settings().instance;
-    let captures_from = stream.settings().additions.captures_from;
-    let first = captures_from.unwrap_or_else(|| stream.node.broker.timestamp());
-    let since = *stream.bridge.progress.lock().since.get_or_insert(first);
-    let progress = stream.bridge.progress.lock().clone();
-    let mut from = match captures_from {
-        Some(_) => ReplayFrom::Earliest,
-        None => ReplayFrom::Live,
-    };
-    if progress.feeds.is_some() {
-        let log = stream.log.clone();
-        match on_disk(&*stream.node.disk, move || progress.behind(&log, instance)).await {
-            Ok(positions) => from = ReplayFrom::Resume(positions),
-            Err(err) => {
-                tracing::error!(stream = %stream.name(), %err, "the end of a stream cannot be read: messages on its topics are added after the next start");
-                return;
-            }
-        }
-    }
+    let (first, since) = first_start(stream);
     let node = &stream.node;
     // After a change of the patterns, this holds the former patterns and the time of the change, until the new
     // subscription is live. Messages that were published on the added topics before that time are not captured.
     let mut earlier: Option<(Vec<Pattern>, Timestamp)> = None;
     loop {
+        let (progress, log) = (stream.bridge.progress(), stream.log.clone());
+        let has_position = progress.has_position();
+        let captured = match has_position {
+            false if first == ReplayFrom::Live => Vec::new(),
+            true if stream.bridge.has_subscribed.load(Ordering::Relaxed) => progress.positions(instance),
+            _ => match on_disk(&*node.disk, move || progress.behind(&log, instance)).await {
+                Ok(positions) => positions,
+                Err(err) => {
+                    tracing::error!(stream = %stream.name(), %err, "the end of a stream cannot be read: messages on its topics are added after the next start");
+                    return;
+                }
+            },
+        };
+        let (from, skipped) = match has_position {
+            true => (ReplayFrom::Resume(captured), Vec::new()),
+            false => (first.clone(), captured),
+        };
         tracing::debug!(stream = %stream.name(), ?from, "a stream reads its topics");
         let patterns = stream.settings().patterns.clone();
         let subscribed = subscribe(
@@ -69,7 +69,8 @@ pub(super) async fn capture(stream: &Arc<Stream>) {
             (&**node.broker.source(), node.mesh.as_ref()),
             node.broker.store(instance).is_some(),
         );
-        let subscription = CompleteSubscription::new(subscription, nodes, (&from, since), is_on_disk);
+        let subscription =
+            CompleteSubscription::new(subscription, nodes, (&from, since), is_on_disk).skipping(&skipped);
         note_position(stream, &subscription);
         stream.bridge.has_subscribed.store(true, Ordering::Relaxed);
         stream.bridge.is_needed.notify_one();
@@ -80,8 +81,25 @@ pub(super) async fn capture(stream: &Arc<Stream>) {
             let changed_at = *stream.bridge.settings.borrow();
             earlier = Some((patterns, changed_at));
         }
-        from = ReplayFrom::Resume(stream.bridge.progress.lock().positions(instance));
     }
+}
+
+/// Where the topics are read while the stream has no positions, and the time from which their messages belong to it.
+fn first_start(stream: &Stream) -> (ReplayFrom, Timestamp) {
+    let (node, captures_from) = (&stream.node, stream.settings().additions.captures_from);
+    let now = node.broker.timestamp();
+    let since = *(stream.bridge.progress.lock().since).get_or_insert(captures_from.unwrap_or(now));
+    let definition = stream.copying.definition.borrow();
+    let is_first_home = definition.earlier_homes.iter().all(|(home, _)| home == node.own());
+    let is_of_this_epoch = (now.before(node.uptime())..=now).contains(&since);
+    let from = match captures_from {
+        Some(_) => ReplayFrom::Earliest,
+        // The creation waits for this subscription, so the clocks of the publishers do not matter.
+        None if is_first_home && is_of_this_epoch => ReplayFrom::Live,
+        // A home has ended before its first positions were stored or copied.
+        None => ReplayFrom::Time(since),
+    };
+    (from, since)
 }
 
 /// Adds messages until the stream has other patterns, or has read too slowly. Returns false once it has ended, or
@@ -284,10 +302,13 @@ fn note_position(stream: &Stream, subscription: &CompleteSubscription) {
         epoch: feed.source.epoch,
         seq: feed.seq,
     });
-    let feeds = Some(feeds.collect());
+    let feeds: Vec<_> = feeds.collect();
+    // A resume finds the time `since` in the feeds of other nodes, but not in the feeds of this node.
+    let has_own = feeds.iter().any(|feed| feed.node == *stream.node.own());
+    let feeds = Some(feeds);
     let last = stream.stored.borrow().last;
     let mut progress = stream.bridge.progress.lock();
-    if progress.feeds != feeds {
+    if progress.feeds != feeds && (has_own || progress.has_position()) {
         (progress.feeds, progress.last) = (feeds, last);
         drop(progress);
         stream.bridge.has_progress.notify_one();

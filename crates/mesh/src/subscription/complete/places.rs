@@ -88,6 +88,21 @@ impl Places {
         }
     }
 
+    /// Begins at the time `since` with these nodes, each in its present epoch.
+    pub(super) fn begin_unplaced(&mut self, nodes: impl Iterator<Item = (NodeId, Epoch)>) {
+        for (node, epoch) in nodes {
+            self.of(&node).unconfirmed = Some(epoch);
+        }
+    }
+
+    /// Counts the messages up to these positions as passed on.
+    pub(super) fn skip_through(&mut self, positions: &[FeedPosition]) {
+        for FeedPosition { source, seq, .. } in positions {
+            let (epoch, seq, node) = (source.epoch, *seq, self.of(&source.node));
+            node.read = node.read.max(Some(Place { epoch, seq }));
+        }
+    }
+
     pub(super) fn positions(&self, instance: Instance) -> Vec<FeedPosition> {
         let positions = self.nodes.iter().filter_map(|(node, of)| {
             let live = of.unconfirmed.map(|epoch| (epoch, FeedPosition::LIVE));
