@@ -352,8 +352,28 @@ impl Mesh {
     }
 
     /// The members of all zones with their states, sorted by name: those that run, and those that have stopped, are down or
-    /// were forgotten. Whoever [watches the members](Self::watch_members) is notified of changes.
+    /// were forgotten. A remembered member of this zone is down until it is found: all nodes may have restarted before
+    /// its notice was written.
     pub fn lives(&self) -> Vec<MemberLife> {
+        let mut all = self.witnessed_lives();
+        let mut missing = Vec::from_iter(self.shared.known_members.lock().missing().cloned());
+        // What an ephemeral node remembers may be long out of date.
+        missing.retain(|known| known.zone.is_none() && !self.shared.lives.own.is_ephemeral);
+        for known in missing {
+            if let Err(at) = all.binary_search_by(|member| member.node.cmp(&known.node))
+                && !self.shared.roster.lock().is_running(&known.node)
+            {
+                let mut member = MemberLife::remembered(known);
+                member.zone = self.zone().cloned();
+                all.insert(at, member);
+            }
+        }
+        all
+    }
+
+    /// The [lives](Self::lives) without the members that are only remembered, as all members are just after a start. For
+    /// decisions that act on an absence. Whoever [watches the members](Self::watch_members) is notified of changes.
+    pub fn witnessed_lives(&self) -> Vec<MemberLife> {
         let (members, lives) = (self.shared.all_members().borrow().clone(), &self.shared.lives);
         let mut all: Vec<MemberLife> = {
             let (registrar, state) = (lives.registrar.lock(), lives.register.read());
@@ -385,7 +405,11 @@ impl Mesh {
     /// The [lives](Self::lives) of the members that have a notice, and do not run. Quick while there are none.
     pub fn absent_lives(&self) -> Vec<MemberLife> {
         let has_notices = !self.shared.lives.register.read().notices.is_empty();
-        let mut lives = if has_notices { self.lives() } else { Vec::new() };
+        let mut lives = if has_notices {
+            self.witnessed_lives()
+        } else {
+            Vec::new()
+        };
         lives.retain(|member| !member.life.runs());
         lives
     }

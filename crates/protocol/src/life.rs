@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::ended_epochs::EndedEpochs;
 pub use self::registrar::{Notices, Registrar, Traits};
+use crate::known_members::KnownMember;
 use crate::member::{Member, MemberState};
 
 /// A stopped node is overdue after this time, unless it has named another. A reboot takes less.
@@ -180,6 +181,25 @@ impl MemberLife {
             carried_by: Vec::new(),
             may_vote: may_vote.or(notice.map(|notice| notice.may_vote)).unwrap_or(false),
         })
+    }
+
+    /// Describes a member that is only remembered from before a restart: it is down since an unknown time.
+    #[doc(hidden)]
+    pub fn remembered(known: KnownMember) -> Self {
+        Self {
+            node: known.node,
+            epoch: known.epoch,
+            address: known.address,
+            life: Life::Down,
+            since: None,
+            back_by: None,
+            zone: known.zone,
+            domain: None,
+            is_ephemeral: false,
+            carries: false,
+            carried_by: Vec::new(),
+            may_vote: false,
+        }
     }
 
     /// Whether it has stopped, and should be back by now.

@@ -282,7 +282,7 @@ impl NodeContext {
     pub(crate) fn placement(&self, stream: StreamId) -> Placement {
         let mut placement = Placement::default();
         let Some(mesh) = &self.mesh else { return placement };
-        for member in mesh.lives() {
+        for member in mesh.witnessed_lives() {
             let is_near = member
                 .zone
                 .as_ref()
@@ -316,7 +316,13 @@ impl NodeContext {
 
     /// Why a member makes way for others, if it does.
     pub(crate) fn going(&self, node: &NodeId) -> Option<Going> {
-        going(self.mesh.as_ref()?.lives().iter().find(|member| member.node == *node)?)
+        going(
+            self.mesh
+                .as_ref()?
+                .witnessed_lives()
+                .iter()
+                .find(|member| member.node == *node)?,
+        )
     }
 
     /// Whether the last that is known of a member is its clean stop.

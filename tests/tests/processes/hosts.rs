@@ -263,3 +263,32 @@ async fn the_runbook_locks_out_a_stolen_host_that_is_still_connected() {
     wait_until_linked(&nodes).await;
     assert!(nodes[3].member("web4").await.is_none_or(|member| !member.is_linked()));
 }
+
+#[tokio::test]
+async fn a_host_whose_loss_no_node_has_noted_is_down_until_it_is_forgotten() {
+    let lab = Lab::default();
+    let mut nodes = lab.three_with(|node| node.listen(lab.free_address())).await;
+    let remembers = |name: &str| {
+        let stored = std::fs::read_to_string(lab.folder().join(name).join("members.json"));
+        stored.is_ok_and(|text| text.contains("\"c\""))
+    };
+    eventually("c is remembered", async || remembers("a") && remembers("b")).await;
+    for node in nodes.iter_mut().rev() {
+        node.kill().await;
+    }
+    let a = lab.node("a").listen(nodes[0].mesh()).start().await;
+    let b = lab.restart(&nodes[1], &a).await;
+    for node in [&a, &b] {
+        eventually("it has joined", async || {
+            node.client().await.get("/readyz").await.status == 200
+        })
+        .await;
+        assert_eq!(state_of(node, "c").await, "down");
+        let judged = node.client().await.get("/v1/problems").await.json();
+        assert_eq!(judged["members"], json!({"up": 2, "all": 3}));
+    }
+    a.run("forget --down").await.expect(0, &[]);
+    for node in [&a, &b] {
+        eventually("c is forgotten", async || state_of(node, "c").await.is_null()).await;
+    }
+}

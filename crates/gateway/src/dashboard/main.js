@@ -262,10 +262,8 @@ function showSummary() {
 
 /** Shows each node with the findings about it. */
 function showNodes(problems) {
-  // If all nodes have restarted within seconds of its loss, only its alert names a host.
-  const failed = (judgement?.problems ?? []).filter(({ kind }) => kind === 'node_failure').map(({ subject }) => subject);
-  const missed = [...mesh.absent().map(({ node }) => node).filter((name) => troubledNodes.has(name)), ...failed];
-  const nodes = [...new Set([...mesh.list().map(({ name }) => name), ...missed])].map((name) => ({ name, problems: problems.filter((finding) => finding.nodes?.includes(name)) }));
+  const missed = mesh.absent().map(({ node }) => node).filter((name) => troubledNodes.has(name));
+  const nodes = [...mesh.list().map(({ name }) => name), ...missed].map((name) => ({ name, problems: problems.filter((finding) => finding.nodes?.includes(name)) }));
   const named = nodes.length > MAX_NODES ? nodes.filter((node) => node.problems.length > 0) : nodes;
   nodeHealth.show(named, ({ name }) => name);
   const rest = nodes.length - named.length;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_message::NodeId;
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
-use bellwether_protocol::life::{EndedEpochs, Life, MemberLife, Notice, Parting};
+use bellwether_protocol::life::{Life, MemberLife, Notice, Parting};
 use bellwether_protocol::member::MemberState;
 use futures_core::future::BoxFuture;
 
@@ -149,7 +149,12 @@ impl Mesh {
 
     /// Gives up all lasting members of this zone that are down. Returns their names.
     pub async fn forget_down(&self) -> Vec<NodeId> {
-        let mut down = self.lives();
+        // Before the first join, the remembered members may all be running.
+        let mut down = if self.has_joined() {
+            self.lives()
+        } else {
+            self.witnessed_lives()
+        };
         down.retain(|member| {
             let is_near = member
                 .zone
@@ -171,22 +176,10 @@ impl Mesh {
     /// [`ForgetError`]
     pub async fn forget(&self, node: &NodeId) -> Result<(), ForgetError> {
         let member = self.lives().into_iter().find(|member| member.node == *node);
-        // The node may have restarted since it saw the member, before any node had written a notice.
+        // A remembered member has no life if it has left, or is of another zone.
         let remembered = || {
             let mut known = self.shared.known_members.lock().members().into_iter();
-            let known = known.find(|known| known.node == *node)?;
-            let notice = Notice {
-                epoch: known.epoch,
-                earlier: EndedEpochs::default(),
-                parting: Parting::Lost,
-                since: self.shared.broker.timestamp(),
-                behind_ms: None,
-                back_by: None,
-                address: known.address,
-                may_vote: false,
-                zone: known.zone,
-            };
-            MemberLife::of(node, None, Some(&notice), None)
+            known.find(|known| known.node == *node).map(MemberLife::remembered)
         };
         let unknown = || ForgetError::Unknown { node: node.clone() };
         let member = member.or_else(remembered).ok_or_else(unknown)?;

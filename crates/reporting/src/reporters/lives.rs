@@ -117,7 +117,7 @@ fn report_stopped(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
         Problem::new(Kind::NodeStopped, node, words).context(json!({"node": node}))
     });
     node.keeper().report(Kind::NodeStopped, problems, |alert| {
-        let mut lives = mesh.lives().into_iter();
+        let mut lives = mesh.witnessed_lives().into_iter();
         lives.any(|member| member.node.as_str() == alert.subject && !member.is_overdue(now))
     });
 }
