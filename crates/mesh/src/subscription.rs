@@ -87,9 +87,9 @@ pub fn subscribe<'a>(
                 ..Subscription::from(live)
             });
         }
-        let absent = match &mesh {
-            Some(mesh) => mesh.absent_writers(instance).await,
-            None => Vec::new(),
+        let absent = match (&mesh, wanted.as_ref().and_then(|wanted| wanted.absent_writers.clone())) {
+            (Some(mesh), None) => mesh.absent_writers(instance).await,
+            (_, found) => found.unwrap_or_default(),
         };
         if let Some(live) = &mut live {
             live.stop_reading();

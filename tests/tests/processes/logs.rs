@@ -172,6 +172,8 @@ async fn nodes_that_cannot_filter_give_the_same_lines() {
         }
         finds(&new, "-p err -n 2", "ERROR two, ERROR three").await;
         finds(&new, "--host old -g one", "ERROR one").await;
+        let tail = old.run("tail logging --origin old --since 1h --count 1").await;
+        assert!(tail.stdout.contains("ERROR one"), "{tail:?}");
         old.run("logs").await.expect(1, &["cannot search logs"]);
     }
 }
@@ -256,4 +258,10 @@ async fn the_absent_holder_of_a_forgotten_host_is_named() {
     assert_eq!(holder.terminate().await, 0);
     let words = format!("-- {}: the node does not answer", holder.name());
     other.run("logs --host c").await.expect(1, &[&words]);
+    let tail = other
+        .run("tail logging --origin c --since 1h --until now --format json")
+        .await;
+    tail.expect(1, &[]);
+    let end: Value = serde_json::from_str(tail.last_line()).unwrap();
+    assert_eq!(end["live"]["incomplete"], json!([holder.name()]));
 }

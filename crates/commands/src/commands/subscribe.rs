@@ -52,10 +52,33 @@ impl Subscribe {
                 let subscriptions = self.open_each(&client).await?;
                 return retained::print(self.printer(format), subscriptions, until).await;
             }
-            let opened = self.request(&client, self.patterns.clone()).open().await;
+            let opened = self.open(&client, self.patterns.clone()).await;
             let mut subscription = opened.map_err(|err| self.subscribe_failure(err))?;
             self.printer(format).print_all(&mut subscription).await
         })
+    }
+
+    /// Has the node select the origins, because only the node knows which absent nodes may have their messages. If it
+    /// refuses that, as releases up to 0.4.0 do, the notices about all nodes are printed.
+    fn open(
+        &self,
+        client: &Client,
+        patterns: Vec<(Instance, Pattern)>,
+    ) -> impl Future<Output = Result<Subscription, SubscribeError>> + use<> {
+        // `--last` counts the messages of all nodes.
+        let is_search = !self.filter.origins.is_empty() && !matches!(self.from, Some(Beginning::Last(_)));
+        let search =
+            is_search.then(|| (self.request(client, patterns.clone())).parameter("origin", &self.filter.origins));
+        let plain = self.request(client, patterns);
+        async move {
+            let Some(search) = search else {
+                return plain.open().await;
+            };
+            match search.open().await {
+                Err(SubscribeError::Call { source }) if source.reason() == Some("bad_query") => plain.open().await,
+                opened => opened,
+            }
+        }
     }
 
     fn request(&self, client: &Client, patterns: Vec<(Instance, Pattern)>) -> Request {
@@ -176,8 +199,8 @@ impl Printer {
 
     /// Prints an item: `notice`, or without one the message in `json`. `cursor` is the position after it.
     fn print(&mut self, mut notice: Option<Delivery>, json: &Bytes, cursor: Option<&Cursor>) -> Result<(), Failure> {
-        if notice.as_mut().is_some_and(|notice| !self.filter.keeps(notice)) {
-            return Ok(());
+        if let Some(Delivery::Subscribed(report)) = &mut notice {
+            self.filter.narrow(report);
         }
         match (&notice, self.format) {
             (Some(Delivery::Subscribed(report)), _) => {
@@ -200,10 +223,6 @@ impl Printer {
             _ => {}
         }
         let text = match (notice, self.format) {
-            (Some(Delivery::Live(live)), Format::Json) if !self.filter.origins.is_empty() => {
-                let json = serde_json::json!({"live": live}).to_string();
-                return self.output.line(with_cursor(json.into(), cursor));
-            }
             (_, Format::Json) => return self.output.line(with_cursor(on_one_line(json), cursor)),
             (None, Format::Text) => self.renderer.render(json).unwrap_or_else(|_| raw(json)),
             (Some(notice), Format::Text) => {

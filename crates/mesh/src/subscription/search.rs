@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use bellwether_broker::{Broker, Delivery, GapCause};
-use bellwether_message::{Envelope, Instance, NodeId};
+use bellwether_lock::Mutex;
+use bellwether_message::{Envelope, Instance, NodeId, Source};
+use bellwether_protocol::history::Survey;
 use bellwether_protocol::replay::{Filter, Query};
 
 use crate::mesh::Mesh;
@@ -29,23 +31,30 @@ pub(super) struct Wanted {
     reported: Vec<String>,
     /// The nodes that do not answer, and may hold the copy of a wanted host that is gone for good.
     silent_holders: BTreeSet<NodeId>,
+    /// The result of [`Mesh::absent_writers`], if the look-up has needed it.
+    pub(super) absent_writers: Option<Vec<Source>>,
+    /// The result of [`Mesh::survey`], if the look-up has needed it. The replay takes it.
+    pub(super) survey: Mutex<Option<(Survey, BTreeSet<NodeId>)>>,
 }
 
 impl Wanted {
     pub(super) async fn look_up(search: &Search, instance: Instance, broker: &Broker, mesh: Option<&Mesh>) -> Self {
         let Search { mut query, mut hosts } = search.clone();
         let mut known = BTreeSet::from([broker.source().node.clone()]);
-        let mut silent_holders = BTreeSet::new();
+        let (mut silent_holders, mut absent_writers, mut surveyed) = (BTreeSet::new(), None, None);
         known.extend(mesh.into_iter().flat_map(Mesh::others));
-        if let Some(mesh) = mesh.filter(|_| !hosts.is_subset(&known)) {
+        let mut origins = query.origins.iter().flat_map(|name| NodeId::new(name));
+        let are_members = hosts.is_subset(&known) && origins.all(|origin| known.contains(&origin));
+        if let Some(mesh) = mesh.filter(|_| !are_members) {
             // Only its copies may be left of a host.
             let gone = mesh.absentees(hosts.clone()).into_iter().map(|absent| absent.source);
             let copied = mesh.absent_writers(instance).await;
-            known.extend(gone.chain(copied).map(|source| source.node));
+            known.extend(gone.chain(copied.clone()).map(|source| source.node));
             let (survey, unlisted) = mesh.survey(instance).await;
             known.extend(survey.silent_writers());
-            silent_holders.extend(unlisted.into_iter().chain(mesh.absent_members()));
+            silent_holders.extend(unlisted.iter().cloned().chain(mesh.absent_members()));
             silent_holders.retain(|node| !mesh.is_ephemeral(node));
+            (absent_writers, surveyed) = (Some(copied), Some((survey, unlisted)));
         }
         let reported = query.origins.clone();
         if !hosts.is_subset(&known) && hosts.len() <= Query::MAX_NAMES {
@@ -57,6 +66,8 @@ impl Wanted {
             read: hosts,
             reported,
             silent_holders,
+            absent_writers,
+            survey: Mutex::new(surveyed),
         }
     }
 

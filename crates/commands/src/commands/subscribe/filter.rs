@@ -1,6 +1,6 @@
 //! Selects the messages to print. Pure.
 
-use bellwether_client::Delivery;
+use bellwether_client::Subscribed;
 use bellwether_message::{Instance, NodeId, Severity};
 
 use crate::message_line::Message;
@@ -37,24 +37,11 @@ impl Filter {
         serde_json::from_slice(json).map_or(true, |message| self.matches(&message))
     }
 
-    /// Whether to print a notice. Takes the nodes that were not asked for out of it.
-    pub(super) fn keeps(&self, notice: &mut Delivery) -> bool {
-        match notice {
-            Delivery::Gap(gap) => return self.is_about(&gap.node),
-            Delivery::EpochEnded(ended) => return self.is_about(&ended.node),
-            Delivery::Live(live) => live.incomplete.retain(|node| self.is_about(node)),
-            Delivery::Subscribed(report) => {
-                report.unreached.retain(|node| self.is_about(node));
-                report.not_yet.retain(|node| self.is_about(node));
-            }
-            _ => {}
-        }
-        true
-    }
-
-    /// Whether the user wants to know what is missing of a node.
-    pub(super) fn is_about(&self, node: &NodeId) -> bool {
-        self.origins.is_empty() || self.origins.contains(node)
+    /// Takes the nodes that were not asked for out of a report.
+    pub(super) fn narrow(&self, report: &mut Subscribed) {
+        let is_wanted = |node: &NodeId| self.origins.is_empty() || self.origins.contains(node);
+        report.unreached.retain(is_wanted);
+        report.not_yet.retain(is_wanted);
     }
 
     fn matches(&self, message: &Message<'_>) -> bool {

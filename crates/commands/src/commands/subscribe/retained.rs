@@ -25,7 +25,7 @@ impl Subscribe {
         // At the same time, since each may wait seconds for other nodes.
         let mut opening = JoinSet::new();
         for patterns in instances.into_values() {
-            opening.spawn(self.request(client, patterns).open());
+            opening.spawn(self.open(client, patterns));
         }
         let mut subscriptions = Vec::new();
         while let Some(opened) = opening.join_next().await {
@@ -119,9 +119,8 @@ impl Reader {
                 // On how many nodes it is live matters for new messages only.
                 Some(Delivery::Subscribed(report)) => print_warnings(report.warning),
                 Some(Delivery::Live(mut live)) => {
-                    live.incomplete.retain(|node| {
-                        self.printer.filter.is_about(node) && !self.until.has_passed(live.instance, node)
-                    });
+                    live.incomplete
+                        .retain(|node| !self.until.has_passed(live.instance, node));
                     self.is_complete &= live.incomplete.is_empty();
                     self.printer.print(Some(Delivery::Live(live)), &json, cursor)?;
                     return Ok(None);

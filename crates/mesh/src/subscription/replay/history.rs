@@ -61,8 +61,12 @@ impl ReplayTask<'_> {
         );
         let is_read = self.broker.reads_history() && (is_resume || matches!(from, ReplayFrom::Time(_)));
         (self.history.is_read, self.history.is_resume) = (is_read, is_resume);
+        let surveyed = (self.search.as_ref()).and_then(|search| search.wanted.survey.lock().take());
         if let Some(mesh) = self.mesh.filter(|_| is_read) {
-            (self.history.survey, self.history.unlisted) = mesh.survey(self.instance).await;
+            (self.history.survey, self.history.unlisted) = match surveyed {
+                Some(surveyed) => surveyed,
+                None => mesh.survey(self.instance).await,
+            };
         }
     }
 
