@@ -11,6 +11,9 @@ use crate::stderr::Stderr;
 const FAILED: u8 = 1;
 const USAGE: u8 = 2;
 
+/// Warning beside an answer about all hosts.
+pub(crate) const NOT_JOINED: &str = "this node has not joined its mesh yet, and may not know all hosts";
+
 /// Why a command ended before it was done.
 #[derive(Debug)]
 pub(crate) enum Failure {

@@ -33,8 +33,9 @@ list_routes! {
     /// ?names text (web,db) - only these services, separated by commas
     /// ?tags text (role=web) - only hosts with all of these tags, separated by commas
     /// ?brief boolean - count the healthy hosts, and do not list them
-    /// 200 {services: Service[], missing: text[], withheld?: boolean} - the services by name, the nodes that have not
-    ///   answered, and whether services that the client may not see were left out
+    /// 200 {services: Service[], missing: text[], withheld? joining?: boolean} - the services by name, the nodes that have
+    ///   not answered, whether services that the client may not see were left out, and whether this node has yet to join
+    ///   its mesh, and may not know all nodes
     /// Service = {service: text, status: ServiceStatus, healthy degraded unhealthy silent unknown: count,
     ///   hosts: {node reporting_node topic: text, status: ServiceStatus, since last_report: time|null, details?: object,
     ///   tags?: {*: text}, severity?: text}[]}

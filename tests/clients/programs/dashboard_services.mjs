@@ -53,6 +53,7 @@ try {
   await until('the finding ends', async () => !/web/.test(await page.locator('#findings').innerText()));
   await order('kill c');
   await shows('#services-table tr[data-service=db]', /healthy\s+db\s+2 healthy, 1 unknown/);
+  await shows('#services-note', /^\d+ services, \d+ of unknown health on some host\..* No answer from c\./);
 
   await pretendHundred(page);
   await shows('#findings', /is down\. Likewise 6 more/);

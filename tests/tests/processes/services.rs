@@ -241,3 +241,16 @@ async fn each_kind_of_check_has_its_status_harms_nothing_and_ends_with_a_reload(
         eventually("the end of the check's child", async || has_ended()).await;
     }
 }
+
+#[tokio::test]
+async fn a_node_that_has_not_joined_says_that_its_list_may_lack_hosts() {
+    let lab = Lab::default();
+    let seed = lab.free_address();
+    let b = lab.node("b").seed(seed).start().await;
+    b.run("services").await.expect(0, &["has not joined its mesh"]);
+    let _a = lab.node("a").listen(seed).start().await;
+    eventually("the warning ends", async || {
+        !b.run("services").await.stderr.contains("joined")
+    })
+    .await;
+}

@@ -17,7 +17,7 @@ use crate::commands::subscribe::notice::notice_of;
 use crate::commands::subscribe::{next_item, print_loss};
 use crate::commands::tail::all_topics;
 use crate::connect::ConnectOptions;
-use crate::failure::{Failure, print_stderr, print_warnings};
+use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
 use crate::output::{Format, Output, OutputOptions, printable};
 use crate::past::{End, Period};
 use crate::runtime::block_on;
@@ -148,7 +148,7 @@ impl Logs {
                 continue;
             };
             if matches!(&notice, Delivery::Subscribed(report) if !report.joined && !is_live) {
-                print_warnings(["this node has not joined its mesh yet, and may not know all hosts".to_owned()]);
+                print_warnings([NOT_JOINED.to_owned()]);
             }
             is_live |= matches!(notice, Delivery::Live(_));
             missing.on_notice(&notice, |host| {

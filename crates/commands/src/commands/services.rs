@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::ask::{Answer, Method, NodeOptions, print_table};
-use crate::failure::{Failure, print_stderr};
+use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
 use crate::output::{self, Format, printable};
 use crate::runtime::{StopSignals, block_on};
 use crate::service_list::{TagOptions, failures, tags_text, worst_hosts};
@@ -123,6 +123,7 @@ impl Services {
         if list.has_withheld && self.watch {
             print_stderr(WITHHELD);
         }
+        print_warnings(list.is_joining.then(|| NOT_JOINED.to_owned()));
         if !list.missing.is_empty() {
             print_stderr(format_args!(
                 "no answer from {}: the services there are unknown",

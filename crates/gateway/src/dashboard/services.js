@@ -43,6 +43,7 @@ export class Services {
   #opened = null;
   /** @type {string | null} */
   #error = null;
+  #isJoining = false;
   #isLoading = false;
   #rows = new Children(bodyOf('services-table'), (/** @type {Service} */ { service }) => createService(() => this.#open(service)));
   #hostRows = new Children(bodyOf('service-hosts-table'), createHost);
@@ -57,9 +58,9 @@ export class Services {
     if (this.#isLoading) return;
     this.#isLoading = true;
     try {
-      const [{ services, missing }, { hosts }] = await Promise.all([getJson('v1/services?brief'), getJson('v1/hosts'), this.#loadOpened()]);
+      const [{ services, missing, joining = false }, { hosts }] = await Promise.all([getJson('v1/services?brief'), getJson('v1/hosts'), this.#loadOpened()]);
       this.known = services.sort((/** @type {Service} */ a, /** @type {Service} */ b) => RANKS.indexOf(b.status) - RANKS.indexOf(a.status));
-      [this.hosts, this.#missing, this.#error] = [hosts, missing, null];
+      [this.hosts, this.#missing, this.#isJoining, this.#error] = [hosts, missing, joining, null];
     } catch (err) {
       this.#error = err instanceof Error ? err.message : String(err);
     }
@@ -98,9 +99,15 @@ export class Services {
     setHidden(byId('service-hosts'), opened === null);
     setText(byId('service-hosts-title'), `Hosts of ${opened?.name ?? ''}`);
     const failing = this.known.filter(isFailing).length;
-    let words = `${plural(this.known.length, 'service')}, ${failing === 0 ? 'none' : count(failing)} failing. Select one to see its hosts.`;
-    if (this.known.length === 0) words = 'No service reports its health, and no node has checks.';
-    else if (this.#missing.length > 0) words += ` No answer from ${list(this.#missing)}.`;
+    const unknown = this.known.filter((service) => service.unknown > 0).length;
+    const isComplete = unknown === 0 && this.#missing.length === 0 && !this.#isJoining;
+    const counts = [plural(this.known.length, 'service')];
+    if (failing > 0 || isComplete) counts.push(`${failing === 0 ? 'none' : count(failing)} failing`);
+    if (unknown > 0) counts.push(`${count(unknown)} of unknown health on some host`);
+    let words = `${counts.join(', ')}. Select one to see its hosts.`;
+    if (this.known.length === 0) words = isComplete ? 'No service reports its health, and no node has checks.' : 'No service is known.';
+    if (this.#missing.length > 0) words += ` No answer from ${list(this.#missing)}.`;
+    if (this.#isJoining) words += ' This node has not joined its mesh yet, and may not know all hosts.';
     setText(byId('services-note'), this.#error === null ? words : `Cannot load services: ${this.#error}`);
     return this.known.length > 0;
   }

@@ -164,6 +164,9 @@ pub struct ServiceList {
     /// Whether services were left out because the client may not see them; `withheld` in JSON.
     #[serde(default, rename = "withheld", skip_serializing_if = "std::ops::Not::not")]
     pub has_withheld: bool,
+    /// Whether the node has not joined its mesh, so that `missing` may not name all nodes; `joining` in JSON.
+    #[serde(default, rename = "joining", skip_serializing_if = "std::ops::Not::not")]
+    pub is_joining: bool,
 }
 
 /// The host of a node.

@@ -178,11 +178,12 @@ impl Services {
             is_brief,
             asked_at: Some(self.node.now()),
         };
+        let is_joining = self.node.mesh().is_some_and(|mesh| !mesh.has_joined());
         let (states, missing) = self.states(&wanted).await;
         let mut hosts = hosts_by_service(states);
         hosts.values_mut().for_each(|hosts| hosts.retain_mut(&select));
         let mut list = ServiceList::default();
-        list.missing = missing;
+        (list.missing, list.is_joining) = (missing, is_joining);
         list.services = Vec::from_iter(hosts.into_iter().filter_map(|(name, hosts)| Service::of(name, hosts)));
         for service in list.services.iter_mut().filter(|_| is_brief) {
             service.hosts.retain(|host| host.status != ServiceStatus::Healthy);
