@@ -18,8 +18,6 @@ use crate::query::{Path, Query};
 
 /// Prefix of the HTTP headers that carry headers of the message.
 const HEADER_PREFIX: &str = "bellwether-header-";
-/// A node takes a body of these types for many messages.
-const SPLIT_TYPES: [&str; 3] = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
 
 /// A message that was published.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -136,10 +134,7 @@ impl Client {
         assurance: &Assurance,
     ) -> Result<Published, PublishError> {
         draft.check(usize::MAX)?;
-        let is_split = SPLIT_TYPES
-            .iter()
-            .any(|name| name.eq_ignore_ascii_case(draft.content_type.media_type()));
-        let Some(headers) = request_headers(draft.headers.view()).filter(|_| !is_split) else {
+        let Some(headers) = request_headers(draft.headers.view()).filter(|_| !draft.content_type.is_ndjson()) else {
             return self.publish_in_batch(instance, draft, assurance).await;
         };
         let query = publish_url(instance, draft, assurance);

@@ -268,7 +268,7 @@ impl BodyFormat {
         Ok(match content_type.media_type().to_ascii_lowercase().as_str() {
             "application/cloudevents+json" => Self::Event,
             "application/cloudevents-batch+json" => Self::Events,
-            "application/x-ndjson" | "application/ndjson" | "application/jsonl" => Self::Lines,
+            _ if content_type.is_ndjson() => Self::Lines,
             _ if cloud_event::is_in_headers(headers) => Self::EventData,
             _ => Self::Payload,
         })

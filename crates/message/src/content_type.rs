@@ -66,6 +66,13 @@ impl ContentType {
         }
     }
 
+    /// Whether a node takes a body of this type for many messages, one on each line.
+    #[doc(hidden)]
+    pub fn is_ndjson(&self) -> bool {
+        let names = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
+        names.iter().any(|name| name.eq_ignore_ascii_case(self.media_type()))
+    }
+
     /// Whether the payload is text: `text/…`, except JSON.
     pub fn is_text(&self) -> bool {
         match self {

@@ -6,6 +6,8 @@ mod needle;
 use std::sync::Arc;
 
 use bellwether_broker::Sieve;
+use bellwether_catalogue::Message;
+use bellwether_catalogue::families::logging::LogSummary;
 use bellwether_catalogue::log_record::{LogRecord, decoded};
 use bellwether_catalogue::severity::severity_of;
 use bellwether_message::codec::bincode::error::{DecodeError, EncodeError};
@@ -96,7 +98,7 @@ impl Filter {
             && !self.is_after_period(message)
             && !(self.query.skips_summaries
                 && message.instance() == Instance::Logging
-                && message.topic() == "log_summary")
+                && message.topic() == LogSummary::TYPE.topic)
             && (origins.is_empty() || is_origin(message.reporting_node()) || is_origin(message.originating_node()))
             && self.matches_content(message)
     }
