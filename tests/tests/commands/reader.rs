@@ -42,10 +42,7 @@ mkdir -p etc/bellwether var/lib var/log
 sed "s|/etc/bellwether/|$PWD&|; s|/var/lib/|$PWD&|" "$PAGES/deploy/systemd/bellwether.toml" > bellwether.toml
 cp bellwether.toml etc/bellwether
 echo 'a line' > var/log/syslog
-echo 'a line' > rows.txt
-echo '{"order":7}' > order.json
 printf '%s\n' fail-with-body silent show-error 'noproxy = "*"' > .curlrc
-bellwether context add test --node "$BELLWETHER_NODE"
 bellwether kv create settings
 "#;
 
