@@ -157,15 +157,21 @@ def measure(load: str, cluster: Cluster, row: Row, seconds: float) -> Figures:
     with ExitStack() as stack:
         if row.is_flooded:
             stack.enter_context(running([load, "flood", "600", "256", "1", "logging.logs.shop", f"{cluster.network}.1:4222"]))
-        sleeps_before, cpu_before = sleeps(cluster.processes), processor_seconds(cluster.processes)
-        figures: Figures = json.loads(subprocess.check_output(command))
+        client = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+        assert client.stdout
+        # Connecting is not counted.
+        client.stdout.readline()
+        cpu_before, sleeps_before = processor_seconds(cluster.processes), sleeps(cluster.processes)
+        if not (result := client.stdout.readline()):
+            raise SystemExit(f"`{' '.join(command)}` has failed")
+        figures: Figures = json.loads(result)
         cpu = processor_seconds(cluster.processes) - cpu_before
         slept = sum(count - sleeps_before.get(thread, 0) for thread, count in sleeps(cluster.processes).items())
     if row.subject in cluster.leaders:
         # This append is answered after the appends that the clients have left behind, which would slow down the next turn.
         ask(hosts[0], row.subject, "last", 120)
     count = max(figures["count"], 1)
-    return figures | {"cpu_us": cpu * 1e6 / count, "sleeps": slept / count, "cores": cpu / seconds}
+    return figures | {"cpu_us": cpu * 1e6 / count, "sleeps": slept / count, "cores": cpu / figures["seconds"]}
 
 
 def percent_of_core(cluster: Cluster, rate: int, seconds: float) -> float:

@@ -1,6 +1,7 @@
 //! A client for `scripts/bench listeners` that takes little processor time, so that the servers are measured.
 //!
-//! `load MODE SECONDS BYTES CLIENTS SUBJECT ADDRESS [OTHER]` prints one line of JSON. The modes:
+//! `load MODE SECONDS BYTES CLIENTS SUBJECT ADDRESS [OTHER]` prints an empty line when its clients are connected and begin,
+//! and then one line of JSON. The modes:
 //!
 //! - `stream`: one publisher at ADDRESS, and subscribers at OTHER, of whom it is at most 2 MiB or 8,192 messages ahead.
 //! - `flood`: one publisher that waits for nothing.
@@ -28,6 +29,8 @@ const SETTLE: Duration = Duration::from_millis(300);
 const WRITTEN_BYTES: usize = 64 * 1024;
 /// Unanswered appends of the mode `pipeline`.
 const PIPELINED: usize = 2_000;
+/// Time for the last replies of the mode `pipeline`.
+const DRAINED_WITHIN: Duration = Duration::from_secs(60);
 
 /// What the clients have got so far.
 #[derive(Default)]
@@ -81,7 +84,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             let inbox = format!("_INBOX.{}", std::process::id());
             let client = Nats::connect(address, Some(&inbox)).await?;
             let message = nats::message(subject, &inbox, &payload);
-            tasks.spawn_local_on(pipeline(client, message, tally.clone()), &local);
+            tasks.spawn_local_on(pipeline(client, message, duration, tally.clone()), &local);
         }
         ("http" | "websocket", []) => {
             let (mut client, tally) = (
@@ -96,15 +99,23 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         _ => return Err(format!("unknown mode `{mode}`, or a wrong number of addresses").into()),
     }
     tokio::time::sleep(SETTLE).await;
-    if let Ok(Some(ended)) = local.run_until(tokio::time::timeout(duration, tasks.join_next())).await {
+    println!();
+    let began = Instant::now();
+    let limit = if mode == "pipeline" {
+        duration + DRAINED_WITHIN
+    } else {
+        duration
+    };
+    if let Ok(Some(ended)) = local.run_until(tokio::time::timeout(limit, tasks.join_next())).await {
         ended??;
     }
+    let seconds = began.elapsed().as_secs_f64();
     let mut waits = tally.waits.take();
     waits.sort();
     let count = waits.len() + tally.slowest() * clients;
     let [p50, p99] = [50, 99].map(|percent| waits.get(waits.len() * percent / 100).map_or(0, Duration::as_micros));
-    let rate = count as f64 / duration.as_secs_f64();
-    println!(r#"{{"count":{count},"rate":{rate:.0},"p50_us":{p50},"p99_us":{p99}}}"#);
+    let rate = count as f64 / seconds;
+    println!(r#"{{"count":{count},"seconds":{seconds},"rate":{rate:.0},"p50_us":{p50},"p99_us":{p99}}}"#);
     Ok(())
 }
 
@@ -152,12 +163,17 @@ async fn request(mut client: Nats, message: String, tally: Rc<Tally>) -> io::Res
     .await
 }
 
-async fn pipeline(mut client: Nats, message: String, tally: Rc<Tally>) -> io::Result<()> {
-    let (all, mut sent_at) = (message.repeat(PIPELINED), VecDeque::new());
+/// Appends for `duration`, and waits for the last replies: a server that syncs each append may send 2,000 replies at once.
+async fn pipeline(mut client: Nats, message: String, duration: Duration, tally: Rc<Tally>) -> io::Result<()> {
+    let (all, mut sent_at, began) = (message.repeat(PIPELINED), VecDeque::new(), Instant::now());
     loop {
-        let free = PIPELINED - sent_at.len();
-        sent_at.resize(PIPELINED, Instant::now());
-        client.send(&all.as_bytes()[..free * message.len()]).await?;
+        if began.elapsed() < duration {
+            let free = PIPELINED - sent_at.len();
+            sent_at.resize(PIPELINED, Instant::now());
+            client.send(&all.as_bytes()[..free * message.len()]).await?;
+        } else if sent_at.is_empty() {
+            return Ok(());
+        }
         let (answered, now) = (replies(&mut client).await?, Instant::now());
         let waits = sent_at.drain(..answered).map(|sent| now - sent);
         tally.waits.borrow_mut().extend(waits);
