@@ -17,7 +17,7 @@ async fn the_examples_of_all_pages_work() {
     let next_page = || pages.borrow_mut().next();
     // One reader at each node, since some commands take seconds, such as `top`.
     let read = async |node| {
-        let mut reader = Reader::new(&lab, &nodes, node).await;
+        let mut reader = Reader::new(&lab, node).await;
         while let Some(page) = next_page() {
             reader.follow(&page).await;
         }

@@ -48,7 +48,6 @@ bellwether kv create settings
 
 /// Tries the examples of one page after the other, as a reader does.
 pub(super) struct Reader<'a> {
-    nodes: &'a [Process; 3],
     /// The node on the reader's host.
     node: &'a Process,
     folder: PathBuf,
@@ -65,9 +64,8 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) async fn new(lab: &Lab, nodes: &'a [Process; 3], node: &'a Process) -> Self {
+    pub(super) async fn new(lab: &Lab, node: &'a Process) -> Self {
         let mut reader = Self {
-            nodes,
             node,
             folder: lab.folder().join(format!("reader-{}", node.name())),
             commands: Vec::new(),
@@ -278,15 +276,9 @@ impl<'a> Reader<'a> {
 
     /// Replaces addresses, files and placeholders of the pages by those of this test.
     fn localise(&self, text: &str) -> String {
-        let [a, b, c] = self.nodes.each_ref().map(Process::url);
         let (node, folder) = (self.node.url(), self.folder.display());
-        let replacements: [(&str, &str); 17] = [
+        let replacements: [(&str, &str); 13] = [
             ("http://127.0.0.1:7480", &node),
-            ("https://node.example:7480", &node),
-            // The nodes of `deploy/compose`.
-            ("http://127.0.0.1:7481", &a),
-            ("http://127.0.0.1:7482", &b),
-            ("http://127.0.0.1:7483", &c),
             (" /var/", &format!(" {folder}/var/")),
             ("/etc/bellwether/", &format!("{folder}/etc/bellwether/")),
             // The whole log, without waiting for more.
