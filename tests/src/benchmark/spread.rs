@@ -17,13 +17,14 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Formats the median, the lowest and the highest with `format`.
+    /// Formats the median with `format`, and the lowest and the highest of several passes.
     pub fn shown(&self, format: fn(f64) -> String) -> String {
-        if self.passes == 0 {
-            return "not measured".to_owned();
-        }
         let [median, lowest, highest] = [self.median, self.lowest, self.highest].map(format);
-        format!("{median} ({lowest}–{highest})")
+        match self.passes {
+            0 => "not measured".to_owned(),
+            1 => median,
+            _ => format!("{median} ({lowest}–{highest})"),
+        }
     }
 }
 
@@ -58,7 +59,7 @@ mod tests {
     fn the_median_is_shown_first() {
         let spread = Spread::from_iter([3e6, 1_234_000.0, 2e4]);
         assert_eq!(spread.shown(count), "1.23 M (20 k–3.00 M)");
-        assert_eq!(Spread::from_iter([0.5]).shown(hundredths), "0.50 (0.50–0.50)");
+        assert_eq!(Spread::from_iter([0.5]).shown(hundredths), "0.50");
         assert_eq!(Spread::from_iter([]).shown(hundredths), "not measured");
     }
 

@@ -12,7 +12,8 @@ use std::path::Path;
 use anyhow::Context;
 use bellwether::Instance;
 use bellwether_tests::benchmark::{
-    Measurement, Report, StatusLine, cells, count, hundredths, mebibytes, microseconds, milliseconds, percentile,
+    Measurement, Report, Spread, StatusLine, cells, count, hundredths, mebibytes, microseconds, milliseconds,
+    percentile,
 };
 use bellwether_tests::program::version;
 use serde_json::json;
@@ -180,16 +181,19 @@ fn report_goals(results: &Results, report: &mut Report) {
         cases.and_then(|(_, cases)| cases.get(MANY))
     };
     let mut rows = vec![cells(["256 publishers of 128 B", "compared with", "ratio", "goal"])];
-    for (theirs, goal) in [(System::JetStreamSynced, "≥ 10"), (System::JetStream, "≥ 1")] {
+    for (theirs, goal) in [(System::JetStreamSynced, 10.0), (System::JetStream, 1.0)] {
         for ours in [System::Embedded, System::Program] {
             let Some((ours_stored, theirs_stored)) = many(ours).zip(many(theirs)) else {
                 continue;
             };
             let passes = ours_stored.iter().zip(theirs_stored);
-            let ratios = passes.map(|(ours, theirs)| ours.messages_per_s / theirs.messages_per_s);
-            let measurement = Measurement::new(ours.name(), "ratio", "1", ratios.collect());
+            let ratios: Spread = passes
+                .map(|(ours, theirs)| ours.messages_per_s / theirs.messages_per_s)
+                .collect();
+            let verdict = format!("≥ {goal}: {}", if ratios.median >= goal { "met" } else { "missed" });
+            let measurement = Measurement::new(ours.name(), "ratio", "1", ratios);
             let ratio = report.cell(measurement.with("compared_with", theirs.name()), hundredths);
-            rows.push(cells([ours.name(), theirs.name(), &ratio, goal]));
+            rows.push(cells([ours.name(), theirs.name(), &ratio, &verdict]));
         }
     }
     if rows.len() > 1 {
