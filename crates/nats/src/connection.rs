@@ -86,6 +86,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     return Poll::Ready(Err(err));
                 }
             };
+            let has_appended = self.client.poll_appends(context);
             let has_taken = self.takes_deliveries() && self.client.pump();
             let has_answered = self.client.poll_pings(context) | self.client.pump_jetstream();
             let has_written = self.poll_write(context)?;
@@ -93,7 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return Poll::Ready(Ok(()));
             }
             ready!(self.client.turn.poll_next(context));
-            if has_read || has_taken || has_answered || has_written {
+            if has_read || has_appended || has_taken || has_answered || has_written {
                 continue;
             }
             if !self.takes_deliveries() {

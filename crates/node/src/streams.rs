@@ -41,7 +41,8 @@ pub use bellwether_streams::{
 };
 #[doc(hidden)]
 pub use bellwether_streams::{
-    Additions, Examination, KeyOutcome, Level, ORIGIN_STATED, Protected, Protections, Republish, Views, overlap,
+    Additions, Examination, KeyOutcome, Level, ORIGIN_STATED, Protected, Protections, QueuedAppend, Republish, Views,
+    overlap,
 };
 #[doc(inline)]
 pub use bellwether_streams::{Failover, ProblemKind, ProblemLevel, StreamProblem, VoterInfo, VoterState};

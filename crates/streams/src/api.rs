@@ -37,7 +37,7 @@ use crate::requests::{
     Append, AppendError, MoveError, Page, PurgeError, ReadStream, SetOptions, SetOutcome, SetStreamError, StreamError,
     StreamFigures, StreamInfo,
 };
-use crate::router::{Former, NewHome, Place};
+use crate::router::{Former, NewHome, Place, QueuedAppend};
 use crate::rules::{Appended, Keeps, Purge, StreamId, StreamName, StreamSettings, VoterState};
 
 /// Whether a message was read from a stream. Its number there is [`Envelope::seq`].
@@ -365,6 +365,15 @@ impl Streams {
     /// [`AppendError`]; unless stated otherwise there, nothing was appended.
     pub async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
         self.0.router.append(name, append).await
+    }
+
+    /// Like [`append`](Self::append), for a listener with many unanswered appends: the append is queued when this returns.
+    ///
+    /// # Errors
+    /// [`AppendError`], also for a stream that this node does not know yet, and for an append with `max_age`.
+    #[doc(hidden)]
+    pub fn queue_append(&self, name: &StreamName, append: Append) -> Result<QueuedAppend, AppendError> {
+        self.0.router.queue_append(name, append)
     }
 
     /// Waits until a published message is in a stream, if the stream has its topic. Returns false if that takes more than

@@ -45,5 +45,6 @@ pub use self::directory::Directory;
 pub use self::log::{StreamWatch, is_stub, origin_of};
 pub use self::questions::BackupCursor;
 pub use self::requests::*;
+pub use self::router::QueuedAppend;
 pub use self::rules::*;
 pub use self::serving::Departure;

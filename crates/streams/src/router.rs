@@ -19,6 +19,7 @@ use bellwether_message::{Envelope, Instance, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
+pub use self::appending::QueuedAppend;
 pub(crate) use self::managing::{Former, NewHome};
 use self::news::Followed;
 pub(crate) use self::place::Place;

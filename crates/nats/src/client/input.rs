@@ -35,6 +35,8 @@ pub(super) enum Hold {
     Finishing,
     /// Requests to JetStream: there are as many as may be open.
     Calls,
+    /// The same for an append, which also waits until the earlier requests have begun.
+    Append,
     /// The last message on a subject is looked up.
     Last(Pin<Box<dyn Future<Output = LastChecked> + Send>>),
     /// The message is checked against its event type on another thread.
@@ -135,6 +137,7 @@ impl Client {
             }
             // These end with deliveries, after which this is polled again.
             Some(Hold::Calls) => self.jetstream.as_ref().is_none_or(|jetstream| jetstream.may_call()),
+            Some(Hold::Append) => self.jetstream().may_append(),
             Some(Hold::Pings) => self.pings.len() < MAX_PINGS,
             Some(Hold::Finishing) => !self.subscriptions.is_finishing(),
         };

@@ -17,7 +17,7 @@ use bellwether_delivery::{ReadySet, max_payload_bytes};
 use tokio::sync::watch;
 
 use self::answers::Answered;
-use self::appending::OpenBatch;
+use self::appending::{OpenBatch, Unanswered};
 use self::consumers::Running;
 pub(super) use self::publishing::has_condition;
 use super::{Client, Hold, Outcome};
@@ -49,9 +49,12 @@ pub(super) struct ClientJetStream {
     outbox: Outbox,
     frames: Frames,
     tasks: ReadySet<Task>,
-    /// The weight of the tasks that are not consumers.
+    /// Whether a call may not have had its first poll, which gives it its place among the requests to a stream.
+    has_new_calls: bool,
+    unanswered: Vec<Unanswered>,
+    /// The weight of the unanswered appends, and of the tasks that are not consumers.
     calls_weight: usize,
-    /// The payloads that these tasks hold.
+    /// The payloads of these.
     payloads: Unfinished,
     /// The pull requests that wait, for all consumers.
     pulls: Unfinished,
@@ -96,6 +99,8 @@ impl Default for ClientJetStream {
             outbox,
             frames,
             tasks: ReadySet::default(),
+            has_new_calls: false,
+            unanswered: Vec::new(),
             calls_weight: 0,
             payloads: Unfinished::default(),
             pulls: Unfinished::default(),
@@ -125,6 +130,7 @@ impl ClientJetStream {
         answer: impl Future<Output = Option<Answer>> + Send + 'static,
     ) {
         self.calls_weight += weight;
+        self.has_new_calls = true;
         self.tasks.insert_while_awake(Task {
             future: Box::pin(answer),
             to: to.to_owned(),
@@ -134,6 +140,11 @@ impl ClientJetStream {
 
     pub(super) fn may_call(&self) -> bool {
         self.calls_weight < MAX_CALLS_WEIGHT && self.payloads.bytes() < MAX_CALLS_BYTES
+    }
+
+    /// An append is queued at once, and must not overtake an earlier call, such as a purge.
+    pub(super) fn may_append(&self) -> bool {
+        self.may_call() && !self.has_new_calls
     }
 
     pub(super) fn has_calls(&self) -> bool {
@@ -294,8 +305,11 @@ impl Client {
         while !self.turn.is_over()
             && !self.has_enough()
             && let Some(jetstream) = &mut self.jetstream
-            && let Some((key, response)) = jetstream.tasks.next(Task::poll)
         {
+            let Some((key, response)) = jetstream.tasks.next(Task::poll) else {
+                has_progress |= std::mem::take(&mut jetstream.has_new_calls);
+                break;
+            };
             has_progress = true;
             if jetstream.on_task_ended(key) {
                 // The view may have got a home.

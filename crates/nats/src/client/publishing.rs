@@ -161,8 +161,8 @@ impl Client {
 
     /// Appends a prepared message to the stream that has its subject.
     fn publish_to_stream(&mut self, message: &Publish<'_>, target: &Arc<Target>) -> Result<Outcome, Fault> {
-        if !self.jetstream().may_call() {
-            return Ok(Outcome::Retry(Hold::Calls));
+        if !self.jetstream().may_append() {
+            return Ok(Outcome::Retry(Hold::Append));
         }
         if let Some(waiting) = self.wait_for_batches().or_else(|| self.wait_for_captured()) {
             return Ok(Outcome::Retry(Hold::Until(waiting)));

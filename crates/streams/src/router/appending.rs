@@ -1,6 +1,9 @@
 //! Checks an append, and queues it for the home of its stream.
 
+use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bellwether_broker::PublishSpan;
@@ -12,10 +15,11 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::Router;
 use super::queueing::Destination;
+use super::space::HeldBack;
 use crate::log::{Answered, Waiting};
 use crate::questions::{AllowAges, outdated};
 use crate::requests::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
-use crate::rules::{Appended, Bucket, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamName, StreamSettings};
+use crate::rules::{Appended, Bucket, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
 
 /// Size in bytes of the longest headers that are added to a message: a number, and the name of the stream with one.
 const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;
@@ -26,55 +30,34 @@ const MAX_KEY_AGE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 #[derive(Default)]
 struct Admitted {
     /// The error of an invalid append that [may be a repetition](Router::check_types).
-    invalid: Option<CheckError>,
+    invalid: Option<Box<CheckError>>,
     /// The spans of messages that are traced, each with the message's place in the append, from 0.
     spans: Vec<(u64, Box<dyn PublishSpan>)>,
 }
 
-impl Router {
-    /// Appends messages at this node, or at the home of their stream.
-    ///
-    /// The first poll gives the append its place in the order, so nothing may be awaited before it is queued. The exceptions
-    /// are a stream that this node does not know yet, and the first key of a bucket with an age of its own. NATS clients,
-    /// which alone send appends without waiting, meet neither.
-    pub(crate) async fn append(
-        self: &Arc<Self>,
-        name: &StreamName,
-        mut append: Append,
-    ) -> Result<Appended, AppendError> {
-        if append.key.is_none() {
-            let first = append.messages.first();
-            let key = first.and_then(|(first, _)| first.headers.view().idempotency_key());
-            append.key = key.map(str::to_owned);
-        }
-        if let Some(age) = append.max_age {
-            Box::pin(self.allow_age(name, age)).await?;
-        }
-        let (to, (bytes, Admitted { invalid, spans })) = match self.serving.opened_by_name(name) {
-            Some(stream) => {
-                let admitted = self.admit(name, &stream.settings(), &mut append)?;
-                (Destination::OpenHere(stream), admitted)
-            }
-            None => {
-                let stream = match self.directory.known(name)? {
-                    Some(stream) => stream,
-                    // Boxed, because this large future would otherwise be a part of each append.
-                    None => Box::pin(self.directory.find(name)).await?,
-                };
-                let unknown = || StreamError::Unknown { name: name.clone() };
-                let admitted = self.admit(name, stream.settings.as_ref().ok_or_else(unknown)?, &mut append)?;
-                (Destination::NotOpenHere(Box::new(stream)), admitted)
-            }
-        };
-        let (id, (waiting, answered)) = (to.id(), self.waiting(append, bytes));
-        let _held_back = self.queue_with_space(to, waiting);
-        // Without an answer, the node stops, the stream was deleted, or its thread has panicked.
-        let appended = answered
-            .await
-            .unwrap_or_else(|_| Err(self.directory.gone(id, name).into()));
-        let appended = match (appended, invalid) {
-            (Err(AppendError::NotRepeated), Some(err)) => Err(err.into()),
-            (appended, _) => appended,
+/// An append that has its place in the order of its stream. Resolves to the answer. If it is dropped, the messages may still
+/// be stored.
+#[doc(hidden)]
+pub struct QueuedAppend {
+    answered: Answered,
+    admitted: Admitted,
+    router: Arc<Router>,
+    stream: (StreamId, StreamName),
+    _held_back: Option<Arc<HeldBack>>,
+}
+
+impl Future for QueuedAppend {
+    type Output = Result<Appended, AppendError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let answer = ready!(Pin::new(&mut self.answered).poll(context));
+        let Admitted { invalid, spans } = std::mem::take(&mut self.admitted);
+        let (id, name) = &self.stream;
+        let appended = match (answer, invalid) {
+            (Ok(Err(AppendError::NotRepeated)), Some(err)) => Err((*err).into()),
+            (Ok(appended), _) => appended,
+            // The node stops, the stream was deleted, or its thread has panicked.
+            (Err(_), _) => Err(self.router.directory.gone(*id, name).into()),
         };
         for (place, span) in spans {
             match &appended {
@@ -82,7 +65,82 @@ impl Router {
                 Err(err) => span.end(Err(err)),
             }
         }
-        appended
+        Poll::Ready(appended)
+    }
+}
+
+impl fmt::Debug for QueuedAppend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("QueuedAppend")
+            .field(&self.stream)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Router {
+    /// Appends messages at this node, or at the home of their stream.
+    ///
+    /// The first poll gives the append its place in the order. The exceptions are a stream that this node does not know yet,
+    /// and the first key of a bucket with an age of its own.
+    pub(crate) async fn append(self: &Arc<Self>, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
+        // Both futures are boxed, because they are large, and would otherwise be a part of each append.
+        if let Some(age) = append.max_age {
+            Box::pin(self.allow_age(name, age)).await?;
+        }
+        let to = match self.known_destination(name)? {
+            Some(known) => known,
+            None => Destination::NotOpenHere(Box::new(Box::pin(self.directory.find(name)).await?)),
+        };
+        let queued = self.admit_and_queue(name, to, append)?;
+        queued.await
+    }
+
+    /// Gives an append its place in the order at once. Refuses the exceptions of [`append`](Self::append).
+    pub(crate) fn queue_append(
+        self: &Arc<Self>,
+        name: &StreamName,
+        append: Append,
+    ) -> Result<QueuedAppend, AppendError> {
+        if append.max_age.is_some() {
+            return Err(AppendError::MaxAge { limit: None });
+        }
+        let unknown = || StreamError::Unknown { name: name.clone() };
+        self.admit_and_queue(name, self.known_destination(name)?.ok_or_else(unknown)?, append)
+    }
+
+    fn known_destination(&self, name: &StreamName) -> Result<Option<Destination>, StreamError> {
+        Ok(match self.serving.opened_by_name(name) {
+            Some(stream) => Some(Destination::OpenHere(stream)),
+            None => self.directory.known(name)?.map(Box::new).map(Destination::NotOpenHere),
+        })
+    }
+
+    fn admit_and_queue(
+        self: &Arc<Self>,
+        name: &StreamName,
+        to: Destination,
+        mut append: Append,
+    ) -> Result<QueuedAppend, AppendError> {
+        if append.key.is_none() {
+            let first = append.messages.first();
+            let key = first.and_then(|(first, _)| first.headers.view().idempotency_key());
+            append.key = key.map(str::to_owned);
+        }
+        let (bytes, admitted) = match &to {
+            Destination::OpenHere(stream) => self.admit(name, &stream.settings(), &mut append)?,
+            Destination::NotOpenHere(stream) => {
+                let unknown = || StreamError::Unknown { name: name.clone() };
+                self.admit(name, stream.settings.as_ref().ok_or_else(unknown)?, &mut append)?
+            }
+        };
+        let (waiting, answered) = self.waiting(append, bytes);
+        Ok(QueuedAppend {
+            answered,
+            admitted,
+            router: self.clone(),
+            stream: (to.id(), name.clone()),
+            _held_back: self.queue_with_space(to, waiting),
+        })
     }
 
     /// Makes sure that the home of a bucket ends a value at this age of its own. Buckets begin without that: it makes each
@@ -134,7 +192,7 @@ impl Router {
         if append.is_of_process {
             return Ok((bytes, admitted));
         }
-        admitted.invalid = self.check_types(settings.instance, append)?;
+        admitted.invalid = self.check_types(settings.instance, append)?.map(Box::new);
         if let Some(spans) = self.node.host().spans() {
             for (place, (draft, _)) in (0..).zip(&mut append.messages) {
                 if let Some((span, traced)) = spans.begin(settings.instance, draft) {

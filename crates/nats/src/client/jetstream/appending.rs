@@ -1,7 +1,9 @@
 //! Appends the messages of a client to streams with a home: one by one, or in batches.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bellwether::streams::StreamName;
 use tokio::sync::mpsc;
@@ -12,8 +14,20 @@ use crate::jetstream::api::may_purge;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::atomic::InBatch;
 use crate::jetstream::home::fast::{FastBatch, FastReply, MAX_FAST_BATCHES, Step};
-use crate::jetstream::home::publishing::{Prepared, Target};
+use crate::jetstream::home::publishing::{Prepared, Queued, Target};
+use crate::jetstream::unfinished::Counted;
 use crate::operation::Publish;
+
+/// An idle client keeps the memory for this many unanswered appends.
+const KEPT_APPENDS: usize = 4;
+
+/// The single appends of a client that one stream has not answered, in their order. The stream answers in that order, so only
+/// the first is polled, and none needs a task. Their [weight](APPEND_WEIGHT) limits their number.
+pub(super) struct Unanswered {
+    target: Arc<Target>,
+    /// Each with the subject for its answer.
+    appends: VecDeque<(Queued, String, Counted)>,
+}
 
 /// A fast batch that may still take messages.
 pub(super) struct OpenBatch {
@@ -48,12 +62,18 @@ impl Client {
                 let added = self.jetstream().atomic.add(target, &place, prepared, now);
                 added.map(|committed| match committed {
                     Some((messages, count)) => {
-                        self.store_and_answer(target, messages, &reply, Some((place.id.to_owned(), count)))
+                        self.append_in_task(target, messages, &reply, Some((place.id.to_owned(), count)))
                     }
                     None => self.respond(&reply, "", b""),
                 })
             }
-            (None, None) => prepared.map(|prepared| self.store_and_answer(target, prepared, &reply, None)),
+            (None, None) => match prepared {
+                Ok(rollup) if rollup.is_rollup() => {
+                    self.append_in_task(target, rollup, &reply, None);
+                    Ok(())
+                }
+                other => other.and_then(|prepared| self.queue_append(target, prepared, &reply)),
+            },
         };
         if let Err(err) = begun {
             self.refuse(&target.given_name, reply.as_bytes(), &err);
@@ -61,13 +81,56 @@ impl Client {
         self.acknowledge()
     }
 
-    fn store_and_answer(
-        &mut self,
-        target: &Arc<Target>,
-        messages: Prepared,
-        reply: &str,
-        batch: Option<(String, u64)>,
-    ) {
+    fn queue_append(&mut self, target: &Arc<Target>, message: Prepared, reply: &str) -> Result<(), ApiError> {
+        let counted = self.jetstream().payloads.add(message.bytes);
+        let append = (
+            target.queue(&self.server.node.streams(), message)?,
+            reply.to_owned(),
+            counted,
+        );
+        let jetstream = self.jetstream();
+        jetstream.calls_weight += APPEND_WEIGHT;
+        let streams = &mut jetstream.unanswered;
+        if let Some(known) = streams.iter_mut().find(|known| Arc::ptr_eq(&known.target, target)) {
+            known.appends.push_back(append);
+        } else {
+            streams.retain(|known| !known.appends.is_empty());
+            let (target, appends) = (target.clone(), [append].into());
+            streams.push(Unanswered { target, appends });
+        }
+        Ok(())
+    }
+
+    /// Passes the answers to single appends to the client. Returns whether there were any.
+    pub(crate) fn poll_appends(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(jetstream) = self.jetstream.as_mut().filter(|jetstream| jetstream.has_calls()) else {
+            return false;
+        };
+        let (mut streams, mut answered) = (std::mem::take(&mut jetstream.unanswered), 0);
+        for Unanswered { target, appends } in &mut streams {
+            while !self.turn.is_over()
+                && !self.has_enough()
+                && let Some((first, reply, _)) = appends.front_mut()
+                && let Poll::Ready(outcome) = first.poll(context)
+            {
+                let answer = target.answer(outcome, None);
+                self.turn.count(answer.len());
+                self.respond(reply, "", &answer);
+                appends.pop_front();
+                answered += 1;
+            }
+            if appends.is_empty() {
+                appends.shrink_to(KEPT_APPENDS);
+            }
+        }
+        let jetstream = self.jetstream();
+        jetstream.unanswered = streams;
+        jetstream.calls_weight -= answered * APPEND_WEIGHT;
+        answered > 0
+    }
+
+    /// Appends a rollup or an atomic batch.
+    fn append_in_task(&mut self, target: &Arc<Target>, messages: Prepared, reply: &str, batch: Option<(String, u64)>) {
         let (target, streams) = (target.clone(), self.server.node.streams());
         let counted = self.jetstream().payloads.add(messages.bytes);
         // A rollup also purges, with a request of its own.
@@ -78,8 +141,7 @@ impl Client {
         };
         self.jetstream().call_with_weight(reply, weight, async move {
             let _counted = counted;
-            // Calls are first polled in their order, and that poll queues the append. Tokio must not interrupt it.
-            let outcome = tokio::task::unconstrained(target.append(&streams, messages)).await;
+            let outcome = target.append(&streams, messages).await;
             let batch = batch.as_ref().map(|(id, count)| (id.as_str(), *count));
             Some((String::new(), target.answer(outcome, batch)))
         });

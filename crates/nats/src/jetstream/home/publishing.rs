@@ -1,14 +1,18 @@
 //! Publishing to a stream with a home: the conditions of the publisher, and the answer to it (`PubAck`).
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::io::Write;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bellwether::event_types::Checked;
-use bellwether::streams::{Append, Appended, Expect, StreamName, Streams};
+use bellwether::streams::{Append, Appended, Expect, QueuedAppend, StreamName, Streams};
 use bellwether::{Draft, Instance, Pattern, Topic};
 use serde_json::Value;
 use tokio::sync::watch;
+use tokio::task::unconstrained;
 
 use super::config::HomeConfig;
 use crate::headers::{self, Line, TTL};
@@ -59,6 +63,13 @@ pub(crate) struct Prepared {
     verdicts: Vec<Checked>,
     /// Size of subjects, headers and payloads.
     pub(crate) bytes: usize,
+}
+
+/// Messages that wait to be appended together.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    append: QueuedAppend,
+    expects_key: bool,
 }
 
 /// The streams of the topics on which a client has published.
@@ -210,27 +221,27 @@ impl Target {
         })
     }
 
-    /// Appends messages, and removes those that a rollup replaces.
-    pub(crate) async fn append(
-        &self,
-        streams: &Streams,
-        Prepared {
-            append,
-            rollup,
-            verdicts,
-            ..
-        }: Prepared,
-    ) -> Result<Appended, ApiError> {
-        let expects_key = append.expect_last_key.is_some();
-        let replaced = rollup.and_then(|rollup| match rollup {
-            Rollup::Subject => Pattern::new(append.messages.first()?.0.topic.as_str()).ok().map(Some),
+    /// Gives messages their place in the order of the stream. A rollup needs [`append`](Self::append).
+    pub(crate) fn queue(&self, streams: &Streams, messages: Prepared) -> Result<Queued, ApiError> {
+        let expects_key = messages.append.expect_last_key.is_some();
+        match streams.queue_append(&self.name, messages.append) {
+            Ok(append) => Ok(Queued { append, expects_key }),
+            Err(err) => Err(ApiError::not_appended(err, expects_key)),
+        }
+    }
+
+    /// Appends messages, and removes those that a rollup replaces. The first poll queues them.
+    pub(crate) async fn append(&self, streams: &Streams, messages: Prepared) -> Result<Appended, ApiError> {
+        let replaced = messages.rollup.and_then(|rollup| match rollup {
+            Rollup::Subject => Pattern::new(messages.append.messages.first()?.0.topic.as_str())
+                .ok()
+                .map(Some),
             Rollup::Stream => Some(None),
         });
-        let appended = streams.append(&self.name, append).await;
-        drop(verdicts);
-        let appended = appended.map_err(|err| ApiError::not_appended(err, expects_key))?;
+        let mut queued = self.queue(streams, messages)?;
+        let appended = poll_fn(|context| queued.poll(context)).await?;
         if let Some(pattern) = replaced.filter(|_| appended.first > 1 && !appended.is_repeated) {
-            // Boxed, because this large future would otherwise be a part of each append.
+            // Boxed, because this large future would otherwise be a part of each batch.
             let purging = Box::pin(streams.purge(&self.name, pattern, Some(appended.first - 1)));
             purging.await.map_err(ApiError::not_purged)?;
         }
@@ -303,6 +314,14 @@ impl Target {
             }
         }
         Ok(requested)
+    }
+}
+
+impl Queued {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Appended, ApiError>> {
+        // The turn of the client limits its answers. They must not use up the budget that tokio leaves it for the socket.
+        let answer = pin!(unconstrained(&mut self.append)).poll(context);
+        answer.map_err(|err| ApiError::not_appended(err, self.expects_key))
     }
 }
 

@@ -462,3 +462,20 @@ fn a_connection_is_read_on_while_1024_appends_are_unanswered() {
         }
     });
 }
+
+/// Single appends are queued at once, but a rollup by a task.
+#[tokio::test]
+async fn appends_that_arrive_together_keep_their_order_around_a_rollup() {
+    let server = TestServer::single().await;
+    let mut wire = asking(&server).await;
+    let config = json!({"name": "ORDERS", "subjects": ["orders.*"], "allow_rollup_hdrs": true});
+    assert_eq!(wire.ask("STREAM.CREATE.ORDERS", &config).await.get("error"), None);
+    let rollup = "HPUB orders.1 n.2 30 30\r\nNATS/1.0\r\nNats-Rollup: sub\r\n\r\n\r\n";
+    let [first, third] = [1, 3].map(|number| format!("PUB orders.1 n.{number} 0\r\n\r\n"));
+    wire.send(&format!("SUB n.* 1\r\n{first}{rollup}{third}")).await;
+    for _ in 0..3 {
+        let answer = wire.message().await;
+        let stored: Value = serde_json::from_str(&answer.payload).unwrap();
+        assert_eq!(answer.line, format!("MSG n.{} 1", stored["seq"]));
+    }
+}
