@@ -20,6 +20,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_problems::Problem;
 use bellwether_store::{Disk, DiskHealth, ListedDisk, ReceiptFile};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -93,6 +94,8 @@ pub(crate) struct NodeContext {
     pub(crate) broker: Broker,
     pub(crate) mesh: Option<Mesh>,
     pub(crate) supervisor: Supervisor,
+    /// The runtime that has started the node. A request may come from another runtime.
+    pub(crate) runtime: Handle,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) health: DiskHealth,
     /// Notified when a stream has found no room for an append, or its files have failed.
@@ -125,6 +128,7 @@ impl NodeContext {
             broker: parts.broker.clone(),
             mesh: parts.mesh.cloned(),
             supervisor: parts.supervisor.clone(),
+            runtime: Handle::current(),
             space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
             impairments: Impairments::default(),

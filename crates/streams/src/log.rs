@@ -21,6 +21,7 @@ mod rewriting;
 mod selections;
 mod stream;
 mod stub;
+mod waking;
 mod watches;
 mod writer;
 

@@ -27,7 +27,6 @@ use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, on_disk};
 use bellwether_message::NodeId;
-use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -66,8 +65,6 @@ pub(crate) struct Serving {
     listings: Arc<Listings>,
     has_keeper: AtomicBool,
     pub(crate) groups: Arc<GroupProgress>,
-    /// The runtime that has started the node. A request may come from another runtime.
-    pub(crate) runtime: Handle,
 }
 
 impl Serving {
@@ -86,7 +83,6 @@ impl Serving {
                 has_keeper: AtomicBool::new(false),
                 copies,
                 groups,
-                runtime: Handle::current(),
             }
         })
     }
@@ -173,7 +169,7 @@ impl Serving {
     /// Starts the tasks that look after files, unless they run.
     fn start_keeper(self: &Arc<Self>) {
         if !self.has_keeper.swap(true, Ordering::Relaxed) {
-            let _runtime = self.runtime.enter();
+            let _runtime = self.node.runtime.enter();
             let (this, supervisor) = (Arc::downgrade(self), &self.node.supervisor);
             supervisor.spawn("streams", keeper::run(this.clone(), self.node.clone()));
             supervisor.spawn("check of streams", checking::run(this, self.node.clone()));
@@ -223,7 +219,7 @@ impl Serving {
 
     fn start_copying(self: &Arc<Self>, stream: &Arc<Stream>) {
         if !stream.copying.is_started.swap(true, Ordering::Relaxed) {
-            let _runtime = self.runtime.enter();
+            let _runtime = self.node.runtime.enter();
             let copying = replicate(self.clone(), stream.clone());
             self.node.supervisor.spawn("copies of a stream", copying);
         }
@@ -236,7 +232,7 @@ impl Serving {
         }
         // The tasks run on the node's runtime, not the caller's. If a listener has opened the stream, the listeners'
         // thread would otherwise publish all that clients append.
-        let _runtime = self.runtime.enter();
+        let _runtime = self.node.runtime.enter();
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", run_bridge(stream.clone()));
         supervisor.spawn("expiry in a stream", run_expiry(stream.clone()));

@@ -57,6 +57,13 @@ struct State {
     due: Option<Duration>,
 }
 
+/// What happens to the senders of copies when more is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Senders {
+    Woken,
+    LeftToCaller,
+}
+
 impl Copying {
     pub(super) fn new(definition: Definition) -> Self {
         let rule = Replication::new(definition.clone(), Duration::ZERO);
@@ -81,20 +88,25 @@ impl Copying {
 
     /// Reports an event to the rule.
     pub(crate) fn on(&self, event: Event) {
-        self.apply(event, |_| ());
+        self.apply(event, Senders::Woken, |_| ());
+    }
+
+    /// Reports that the messages up to a number are written. The caller [wakes the senders](super::waking::wake_senders).
+    pub(super) fn note_written(&self, last: u64) {
+        self.apply(Event::Written(last), Senders::LeftToCaller, |_| ());
     }
 
     /// Reports that the writer waits for a commit. Returns true if enough copies were faster than the disk of the home:
     /// then no step follows.
     pub(super) fn commit_at_once(&self) -> bool {
-        self.apply(Event::Awaited, |steps| {
+        self.apply(Event::Awaited, Senders::Woken, |steps| {
             let is_committed = matches!(steps[..], [Step::Commit(_)]);
             steps.pop_if(|_| is_committed).is_some()
         })
     }
 
     /// `take` gets the steps that are not taken yet.
-    fn apply<T>(&self, event: Event, take: impl FnOnce(&mut Vec<Step>) -> T) -> T {
+    fn apply<T>(&self, event: Event, senders: Senders, take: impl FnOnce(&mut Vec<Step>) -> T) -> T {
         let mut state = self.state.lock();
         let now = self.opened_at.elapsed();
         state.due.take_if(|_| event == Event::Tick);
@@ -105,7 +117,7 @@ impl Copying {
         // The senders learn what is written only after the rule has, so that they never report an acknowledgement of
         // messages that the rule does not know.
         self.written
-            .send_if_modified(|known| std::mem::replace(known, written) != written);
+            .send_if_modified(|known| std::mem::replace(known, written) != written && senders == Senders::Woken);
         let confirmed = Confirmed {
             round: state.rule.confirmed_round(),
             lacks_majority: state.rule.missing_voters(now).is_some(),

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::rewriting::Sealed;
 use super::stream::Stream;
-use super::writer::Answering;
+use super::waking::Answering;
 use crate::requests::{Append, AppendError, PurgeError, SetStreamError};
 use crate::rules::replication::Event;
 use crate::rules::{Appended, Definition, Purge, Removed};

@@ -3,15 +3,14 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{error, io};
 
 use bellwether_broker::StorageProblem;
 use bellwether_message::{Batch, BatchBuilder, Sealer, Timestamp, Topic};
 use bellwether_store::{AgeClock, BodyPlace, Receipt, ReceiptFile, StreamWriter, WriteError};
-use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
 use super::index::{add_row, write_index, write_rows};
 use super::lookup::rejected;
@@ -20,9 +19,9 @@ use super::removing::Oldest;
 use super::rewriting::Sealed;
 use super::selections::Superseded;
 use super::stream::Stream;
+use super::waking::{Answering, wake_after_commit, wake_senders};
 use crate::requests::{AppendError, PurgeError, TooFewCopies};
 use crate::rules::admission::{Admission, Admitted, Before, Numbered, Room};
-use crate::rules::replication::Event;
 use crate::rules::{Appended, AppendedKeys, Expiring, Marker, MessageIds, Newest, SteadyClock, StreamSettings};
 
 /// Pause between two warnings that the duplicate window of a stream is too long for its ids.
@@ -82,57 +81,6 @@ pub(super) struct WriteBatch {
     /// Their values of `Nats-Msg-Id`.
     ids: HashMap<String, Appended>,
     answers: Vec<Answering>,
-}
-
-/// The answer to an append, until its batch is stored.
-#[derive(Debug)]
-pub(super) struct Answering {
-    to: oneshot::Sender<Result<Appended, AppendError>>,
-    outcome: Result<Appended, AppendError>,
-    /// As in [`Waiting`].
-    is_refused: Option<Arc<AtomicBool>>,
-    /// As in [`Waiting`].
-    runtime: Option<Handle>,
-    _space: Option<OwnedSemaphorePermit>,
-}
-
-/// Answers that are sent when this is dropped, so also by a runtime that has ended.
-struct Answers(Vec<Answering>);
-
-impl Answers {
-    /// Sends the answers, each from the [runtime](Waiting::runtime) of its receiver.
-    fn send(mut self) {
-        // A runtime may not run for a long time, and all streams share the space.
-        self.0.iter_mut().for_each(|answer| answer._space = None);
-        while let Some(runtime) = self.0.iter().find_map(|answer| answer.runtime.clone()) {
-            let is_there = |answer: &mut Answering| answer.runtime.as_ref().is_some_and(|own| own.id() == runtime.id());
-            let there = Self(self.0.extract_if(.., is_there).collect());
-            runtime.spawn(async move { drop(there) });
-        }
-    }
-}
-
-impl Drop for Answers {
-    fn drop(&mut self) {
-        for answer in self.0.drain(..) {
-            drop(answer.to.send(answer.outcome));
-        }
-    }
-}
-
-impl Answering {
-    /// Whether it is for a captured message. That must go on waiting for its batch, or it would be added twice.
-    pub(super) fn is_captured(&self) -> bool {
-        self.is_refused.is_some()
-    }
-
-    /// Answers with an error instead.
-    pub(super) fn refuse(self, err: AppendError) {
-        if let Some(is_refused) = self.is_refused {
-            is_refused.store(true, Ordering::Relaxed);
-        }
-        drop(self.to.send(Err(err)));
-    }
 }
 
 impl WriteBatch {
@@ -385,7 +333,7 @@ impl Writer {
                 outcome,
                 is_refused: waiting.is_refused,
                 runtime: waiting.runtime,
-                _space: waiting.space,
+                space: waiting.space,
             }
         };
         let answers = appends.into_iter().map(answer).collect();
@@ -448,7 +396,7 @@ impl Writer {
         self.note_keys(stream);
         // Limits apply before the answer, so that the caller never reads more than they allow.
         self.apply_limits(stream);
-        Answers(batch.answers).send();
+        wake_after_commit(stream, batch.answers, !batch.sealed.is_empty());
     }
 
     fn add_ids(&mut self, stream: &Stream, ids: HashMap<String, Appended>, now: Duration) {
@@ -480,7 +428,8 @@ impl Writer {
         let (copying, is_reported) = (&stream.copying, Cell::new(false));
         let report_once = || {
             if !is_reported.replace(true) {
-                copying.on(Event::Written(batch.last));
+                copying.note_written(batch.last);
+                wake_senders(stream);
             }
         };
         let quorum = copying.quorum();
@@ -549,9 +498,12 @@ impl Writer {
             state.before_batch = None;
         });
         let last = batch.last;
-        stream.stored.send_modify(|stored| stored.last = last);
+        // Those who wait for it are woken after the answers.
+        stream.stored.send_if_modified(|stored| {
+            stored.last = last;
+            false
+        });
         stream.watches.on_appended(placed, last);
-        stream.node.on_stored();
         Ok(())
     }
 

@@ -64,7 +64,7 @@ impl Router {
                 has_ended: false,
             };
             // All callers depend on the task, and the runtime of this caller may not run for a long time.
-            let _runtime = self.serving.runtime.enter();
+            let _runtime = self.node.runtime.enter();
             self.node.supervisor.spawn("appends that wait for space", task.run());
         }
         Some(append)
