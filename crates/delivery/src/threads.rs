@@ -35,11 +35,11 @@ thread_local! {
 }
 
 /// Runs listeners on `runtime`, and lets them serve their clients on up to `threads` threads, including the calling
-/// thread. Further threads start when they are first needed, and have ended when this returns. With more than one, some
+/// thread. Further threads start when they are first needed, and have ended when this returns. Some
 /// clients also run on `node`, the runtime of the node, which has to outlive this call.
 pub fn serve_on_threads<T>(runtime: &Runtime, node: Handle, threads: usize, listeners: impl Future<Output = T>) -> T {
     let shared = Arc::new(Threads {
-        count: threads,
+        count: threads.max(1),
         first: WakeQueue::new(runtime.handle().clone()),
         node: WakeQueue::new(node),
         further: Mutex::default(),
@@ -47,7 +47,7 @@ pub fn serve_on_threads<T>(runtime: &Runtime, node: Handle, threads: usize, list
         clients: AtomicUsize::new(0),
         stop: CancellationToken::new(),
     });
-    THREADS.set((threads > 1).then(|| shared.clone()));
+    THREADS.set(Some(shared.clone()));
     let outcome = runtime.block_on(listeners);
     THREADS.set(None);
     shared.stop.cancel();
@@ -163,7 +163,10 @@ impl Client {
             if self.serving.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                 return Poll::Ready(false);
             }
-            let place = self.usage.on_poll(began..Instant::now(), &mut self.threads.load.lock());
+            let place = match self.usage.on_poll(began..Instant::now(), &mut self.threads.load.lock()) {
+                Place::Further if self.threads.count == 1 => Place::First,
+                place => place,
+            };
             match std::mem::replace(&mut self.place, place) == place {
                 true => Poll::Pending,
                 // The first poll at the new place replaces the wakers.
@@ -222,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn with_one_thread_no_client_moves() {
+    fn with_one_thread_no_further_thread_starts() {
         let serving = async {
             flood().await;
             assert!(!is_on_further_thread());
@@ -232,6 +235,11 @@ mod tests {
 
     #[test]
     fn a_client_joins_the_node_while_it_talks_and_leaves_it_when_it_floods() {
+        talk_and_flood(1);
+        talk_and_flood(2);
+    }
+
+    fn talk_and_flood(threads: usize) {
         let node = runtime();
         let (handle, id, stop) = (node.handle().clone(), node.handle().id(), CancellationToken::new());
         let (stopped, running) = (stop.clone().cancelled_owned(), stop.drop_guard());
@@ -241,11 +249,11 @@ mod tests {
             while Handle::current().id() != id {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            while !is_on_further_thread() {
+            while Handle::current().id() == id || (threads > 1 && !is_on_further_thread()) {
                 flood().await;
             }
         };
-        serve_on_threads(&runtime(), handle, 2, serve_client(Box::pin(serving), true));
+        serve_on_threads(&runtime(), handle, threads, serve_client(Box::pin(serving), true));
         drop(running);
         thread.join().unwrap();
     }
