@@ -99,7 +99,7 @@ impl InstanceSettings {
     /// | system, health, lifecycle, diagnostics | 65,536, 16 MiB | 10 min | 32,768, 16 MiB |
     ///
     /// The buffer also limits how much publishers that wait for capacity may have in flight. With buffers of 16,384
-    /// messages of 128 B, two busy cores stand idle a quarter of the time (`scripts/bench clients`).
+    /// messages of 128 B, two busy cores stand idle a quarter of the time.
     pub fn default_for(instance: Instance) -> Self {
         let (backlog_messages, backlog_mib, minutes, queue_messages, queue_mib) = match instance {
             Instance::Events => (262_144, 64, 10, 32_768, 16),
