@@ -12,8 +12,8 @@ use crate::upstream::Upstream;
 
 /// Minimum time between two acknowledgements of a link.
 const DELAY: Duration = Duration::from_millis(20);
-/// Minimum time between acknowledgements while a feed uses up half of its announced capacity in between. With
-/// [`DELAY`], publishers that wait for capacity would wait for the timer: 20 ms and a capacity of 12,288 messages, half
+/// Minimum time between acknowledgements while a feed would use up half of its announced capacity within [`DELAY`]. With
+/// that delay, publishers that wait for capacity would wait for the timer: 20 ms and a capacity of 12,288 messages, half
 /// of the free capacity of a subscription's buffer, allow 614,000 messages a second.
 const DELAY_BUSY: Duration = Duration::from_millis(5);
 /// Minimum time between acknowledgements within a zone while no publisher waits for them. At low rates, one for each
@@ -71,6 +71,7 @@ impl Acks {
     /// are told before their first message, and whenever it has shrunk.
     pub fn due<C>(&mut self, broker: &Broker, upstream: &Upstream<C>, sources: usize, now: Duration) -> Vec<Ack> {
         let mut due = Vec::new();
+        let interval = self.delay().min(DELAY);
         self.is_bounded = false;
         self.is_busy = false;
         let is_in_zone = upstream.scope == Scope::Zone;
@@ -90,7 +91,7 @@ impl Acks {
             let has_shrunk = is_in_zone && capacity_until.saturating_add(share / 4) < last.capacity_until;
             // When a flood ends, its larger share is withdrawn, because others may flood next.
             if seq > last.seq || has_grown || has_shrunk || flood_ended {
-                self.is_busy |= uses_half((last.seq, last.capacity_until), seq);
+                self.is_busy |= uses_half((last.seq, last.capacity_until), seq, interval);
                 (last.seq, last.capacity_until) = (seq, capacity_until);
                 due.push(Ack {
                     instance: instance as u8,
@@ -121,9 +122,11 @@ impl Acks {
     }
 }
 
-/// Whether a feed has used up half of the capacity that was last announced to it, as (seq, capacity until).
-fn uses_half((before, until): (u64, u64), seq: u64) -> bool {
-    before > 0 && seq.saturating_sub(before).saturating_mul(2) >= until.saturating_sub(before)
+/// Whether a feed that has come to `seq` within `interval` would, within [`DELAY`], use up half of the capacity that was last
+/// announced to it, as (seq, capacity until).
+fn uses_half((before, until): (u64, u64), seq: u64, interval: Duration) -> bool {
+    let used = u128::from(seq.saturating_sub(before)) * DELAY.as_micros() / interval.as_micros();
+    before > 0 && used * 2 >= until.saturating_sub(before).into()
 }
 
 #[cfg(test)]
@@ -193,10 +196,28 @@ mod tests {
     }
 
     #[test]
+    fn a_steady_flood_keeps_the_short_delay_until_it_slows_down() {
+        let broker = broker("here", &keyring(&[SECRET]));
+        let upstreams = Upstreams::<()>::new(broker.clone());
+        let upstream = upstreams.accept_link(&source("a", 1), 1, true).unwrap();
+        let (mut acks, mut seq, mut now) = (Acks::new(upstreams.flood_counts()), 0, Duration::ZERO);
+        let mut delay_after = |messages_per_ms: u32| {
+            now += acks.delay();
+            seq += u64::from(messages_per_ms * acks.delay().subsec_millis());
+            upstream.feed(Instance::Events).on_skipped(seq).unwrap();
+            acks.due(&broker, &upstream, 1, now);
+            acks.delay()
+        };
+        assert_eq!(delay_after(1), DELAY);
+        assert_eq!([1_000; 4].map(&mut delay_after), [DELAY_BUSY; 4]);
+        assert_eq!([500; 2].map(&mut delay_after), [DELAY; 2]);
+    }
+
+    #[test]
     fn a_feed_is_busy_once_it_has_used_half_of_its_capacity() {
-        assert!(!uses_half((0, 0), 900), "nothing was announced before");
-        assert!(!uses_half((10, 20), 14));
-        assert!(uses_half((10, 20), 15));
-        assert!(uses_half((10, 10), 11), "there was no capacity");
+        assert!(!uses_half((0, 0), 900, DELAY), "nothing was announced before");
+        assert!(!uses_half((10, 20), 14, DELAY));
+        assert!(uses_half((10, 20), 15, DELAY));
+        assert!(uses_half((10, 10), 11, DELAY), "there was no capacity");
     }
 }
