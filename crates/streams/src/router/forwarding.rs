@@ -45,6 +45,7 @@ impl Router {
     /// Sends appends to the home until it has answered, and answers their senders.
     pub(super) async fn forward(self: &Arc<Self>, stream: &Definition, mut appends: Vec<Waiting>) {
         let Some(settings) = &stream.settings else { return };
+        let had_keys = Vec::from_iter(appends.iter().map(|waiting| waiting.append.key.is_some()));
         // A request that was sent before without an idempotency key gets none now. The home would not know the new key,
         // and would append the messages a second time.
         for waiting in appends.iter_mut().filter(|waiting| waiting.append.first_sent.is_none()) {
@@ -65,7 +66,11 @@ impl Router {
         );
         match answer {
             Ok(outcomes) => {
-                for (waiting, outcome) in appends.into_iter().zip(outcomes) {
+                for ((waiting, mut outcome), had_key) in appends.into_iter().zip(outcomes).zip(had_keys) {
+                    if let Ok(appended) = &mut outcome {
+                        // Without a key of its caller, only this node can have repeated the append.
+                        appended.is_repeated &= had_key;
+                    }
                     let outcome = outcome.map_err(|refused| match refused {
                         Refused::WrongVersion(_) | Refused::WrongLast(..) if waiting.append.is_only_repetition => {
                             AppendError::NotRepeated

@@ -49,8 +49,9 @@ impl Ledger {
         };
         let draft = Draft::new(Topic::new(self.name.as_str()).unwrap(), "entry").text(text.clone());
         let appended = node.streams().append(&self.name, Append::new(draft, Expect::Any)).await;
-        let number = appended.map_err(|err| err.to_string())?.last;
-        self.written.lock().answered.push((number, text, Instant::now()));
+        let appended = appended.map_err(|err| err.to_string())?;
+        assert!(!appended.is_repeated, "message {} was sent only once", appended.last);
+        self.written.lock().answered.push((appended.last, text, Instant::now()));
         Ok(())
     }
 

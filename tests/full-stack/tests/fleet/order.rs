@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bellwether::Node;
+use bellwether_full_stack::net::{Condition, Hosts, Impairment};
 use bellwether_full_stack::workloads::Copies;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -99,5 +100,20 @@ async fn an_append_that_has_waited_for_space_is_not_overtaken() {
     }
     ledger.append(node, 0).await.unwrap();
     first.await.unwrap();
+    assert_eq!(ledger.numbers(), [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_append_that_only_its_node_has_sent_twice_is_no_duplicate() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    let ledger = Ledger::create(fleet.node(1), "once", Copies::Chosen(2)).await;
+    sleep(Duration::from_secs(2)).await;
+    ledger.append(fleet.node(2), 0).await.unwrap();
+    let answers_lost = Condition::new(Hosts::of([1]), Hosts::of([2]), Impairment::Cut);
+    fleet.net.impose(vec![answers_lost]);
+    let append = send(&ledger, fleet.node(2), 0).await;
+    sleep(Duration::from_millis(300)).await;
+    fleet.lose_power(&[1]).await;
+    append.await.unwrap();
     assert_eq!(ledger.numbers(), [1, 2, 3]);
 }
