@@ -340,6 +340,11 @@ impl Mesh {
         }
     }
 
+    /// Whether a node is known to lack a feature. A node without a link may have any.
+    pub fn is_without(&self, node: &NodeId, feature: Feature) -> bool {
+        self.features(node).is_some_and(|features| !features.has(feature))
+    }
+
     /// The features that this node announces.
     pub fn own_features(&self) -> Features {
         self.shared.features

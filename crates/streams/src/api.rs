@@ -219,11 +219,7 @@ impl Streams {
         let mesh = node.mesh.as_ref()?;
         let others = living(node.members()).into_iter().map(|(node, _)| node);
         let mut others = others.filter(|node| node != self.0.node.own());
-        // One without a link may be of any version.
-        others.find(|node| {
-            mesh.features(node)
-                .is_some_and(|features| !features.has(Feature::Questions))
-        })
+        others.find(|node| mesh.is_without(node, Feature::Questions))
     }
 
     /// Finds a stream. Asks other nodes if this node does not know the stream, which may be new.

@@ -278,8 +278,7 @@ impl NodeContext {
 
     /// Whether a node is known to run a release without a feature.
     pub(crate) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
-        let features = self.mesh.as_ref().and_then(|mesh| mesh.features(node));
-        features.is_some_and(|features| !features.has(feature))
+        self.mesh.as_ref().is_some_and(|mesh| mesh.is_without(node, feature))
     }
 
     /// The other members that can keep a copy of a stream of this node.

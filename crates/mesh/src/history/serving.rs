@@ -62,13 +62,10 @@ impl Mesh {
         self.answer(&additions(Instance::Logging), move |bytes| here.clone().hold(bytes));
     }
 
-    /// Asks all nodes what they have of the history of an instance. Also returns the running nodes that could not say.
+    /// Asks all nodes what they have of the history of an instance. Also returns the members that could not say, and are not down.
     pub(crate) async fn survey(&self, instance: Instance) -> (Survey, BTreeSet<NodeId>) {
         let mut others = self.recent_others();
-        others.retain(|node| {
-            self.features(node)
-                .is_some_and(|features| features.has(Feature::History))
-        });
+        others.retain(|node| !self.is_without(node, Feature::History));
         let asked = self.ask_all(&PIECES, others, &instance);
         let own = match self.shared.history.as_ref().filter(|history| history.covers(instance)) {
             Some(history) => Some(timeout(ANSWER_WITHIN, history.listing(instance)).await.ok().flatten()),

@@ -57,26 +57,13 @@ pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, config: &Config, broker
 impl Node {
     /// Whether the replays of clients read the history of an instance. A node that keeps none reads that of the others.
     pub(crate) fn reads_history(&self, instance: Instance) -> bool {
-        let elsewhere = |mesh: &Mesh| {
-            mesh.recent_others()
-                .iter()
-                .filter_map(|node| mesh.features(node))
-                .any(|features| features.has(Feature::History))
-        };
-        let can_have =
-            (WRITTEN.contains(&instance) || STORED.contains(&instance)) && self.broker().settings(instance).copies == 0;
-        self.has_history(instance) || can_have && self.mesh().is_some_and(elsewhere)
+        self.has_history(instance) || self.broker().settings(instance).copies == 0 && self.may_be_in_history(instance)
     }
 
     /// Whether the history of this node, or of another member, may have messages of an instance.
     #[doc(hidden)]
     pub fn may_be_in_history(&self, instance: Instance) -> bool {
-        let elsewhere = |mesh: &Mesh| {
-            mesh.others().iter().any(|node| {
-                mesh.features(node)
-                    .is_none_or(|features| features.has(Feature::History))
-            })
-        };
+        let elsewhere = |mesh: &Mesh| !mesh.others().iter().all(|node| mesh.is_without(node, Feature::History));
         let can_have = WRITTEN.contains(&instance) || STORED.contains(&instance);
         self.has_history(instance) || can_have && self.mesh().is_some_and(elsewhere)
     }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bellwether::Instance::{Audit, Logging};
 use bellwether::subscriptions::{FeedPosition, SubscribeOptions};
-use bellwether::{Delivery, Draft, Instance, MessageId, Pattern, ReplayFrom, Subscription, Timestamp, Topic};
+use bellwether::{
+    Delivery, Draft, Instance, MemberState, MessageId, Pattern, ReplayFrom, Subscription, Timestamp, Topic,
+};
 use bellwether_full_stack::clock;
 use bellwether_message::Source;
 use bellwether_store::Disk;
@@ -148,6 +150,42 @@ async fn a_dead_host_is_read_in_any_zone_after_all_others_have_restarted_and_onc
         assert_eq!(fleet.logs(1, ALL).await, "a end b c cut");
         assert_eq!(fleet.logs(1, after(first)).await, "end b c cut");
     }
+}
+
+/// The reader has just started, and has no gossip of the lost host yet. So its link ends seconds before that host is down.
+#[tokio::test(start_paused = true)]
+async fn a_lost_host_is_read_from_its_copy_at_any_time_before_it_is_found_down() {
+    let mut was_asked_without_link = false;
+    for seconds in 0..8 {
+        let mut fleet = Fleet::with_history(&[""; 3]).await;
+        fleet.log(3, "a").await;
+        fleet.stop(1).await;
+        fleet.start(1).await;
+        let lost = || fleet.node(1).members().into_iter().find(|member| member.node == id(3));
+        while !lost().is_some_and(|member| member.inbound && member.outbound) {
+            sleep(SECOND / 100).await;
+        }
+        fleet.cut(&[1, 2], &[3]);
+        sleep(seconds * SECOND).await;
+        was_asked_without_link |= lost().is_some_and(|member| !member.outbound && member.state != MemberState::Down);
+        assert_eq!(fleet.logs(1, ALL).await, "a lacks:n3", "after {seconds} s");
+    }
+    assert!(was_asked_without_link);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_history_that_is_asked_during_a_cut_reads_the_history_of_others_afterwards() {
+    let mut fleet = Fleet::plan(&[""; 2]);
+    fleet.host(2).history_bytes = 1 << 30;
+    fleet.start_all().await;
+    fleet.is_one_mesh_after("the first start").await;
+    fleet.log(2, "a").await;
+    let cut = fleet.cut(&[1], &[2]);
+    sleep(EVICTED_AFTER).await;
+    let mut logs = fleet.open(1, Logging, ALL).await;
+    assert_eq!(replayed(&mut logs).await, "lacks:n2");
+    fleet.net.lift(cut);
+    assert_eq!(replayed(&mut logs).await, "a");
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,7 +82,7 @@ impl ReplayTask<'_> {
         let members = mesh.members();
         for node in writers {
             let member = members.iter().find(|member| member.node == node);
-            // A running node whose disk hangs, or that has just died. What it has stored is not read from a copy yet.
+            // A member whose disk hangs, or that has just died or lost its link. What it has stored is not read from a copy yet.
             let unlisted = member.filter(|_| self.history.unlisted.contains(&node) && !self.is_on_disk());
             let absent = absentees.remove(&node).or_else(|| {
                 let source = Source {
