@@ -144,15 +144,17 @@ async fn read_topics(
                     });
                     messages.extend(is_wanted.then_some(message));
                 }
+                // Gaps of feeds also count the messages on other topics, and those that were appended.
                 Delivery::Gap(gap) if matches!(gap.cause, GapCause::Unreachable | GapCause::Restarted) => {
                     tracing::warn!(
                         stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
-                        "messages on the topics of a stream are missing in it: they follow only if their node still has them"
+                        "a stream has not read the last messages of a node: if any belong in it, they follow if that node has \
+                         kept them, as it does at a clean stop"
                     );
                 }
                 Delivery::Gap(gap) => tracing::warn!(
                     stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
-                    "messages on the topics of a stream are lost, and not in it"
+                    "messages were lost before a stream read them: those that were published on its topics are not in it"
                 ),
                 Delivery::Live(live) if live.incomplete.is_empty() => (has_caught_up, *earlier) = (true, None),
                 _ => {}
