@@ -37,6 +37,8 @@ pub enum PathState {
     TooNarrow,
     /// The host is there, but a firewall on the way or at either end drops the packets or their answers.
     Filtered,
+    /// The only sign of the host is its entry in the ARP table, which outlasts a host by up to a minute.
+    FilteredOrJustGone,
     /// The host says that nothing listens on the port.
     NoNode,
     /// This host has no route there.
@@ -71,7 +73,8 @@ pub async fn examine_path(from: Option<IpAddr>, to: SocketAddr) -> PathState {
     });
     let neighbours = || std::fs::read_to_string(NEIGHBOURS).unwrap_or_default();
     match state {
-        PathState::Silent if answers_tcp || is_neighbour(&neighbours(), to.ip()) => PathState::Filtered,
+        PathState::Silent if answers_tcp => PathState::Filtered,
+        PathState::Silent if is_neighbour(&neighbours(), to.ip()) => PathState::FilteredOrJustGone,
         state => state,
     }
 }

@@ -217,7 +217,7 @@ async fn doctor_tells_apart_why_a_node_is_alone() {
 
     hosts.filter("b", "iifname eth0 drop");
     let _a = hosts.node("a").start().await;
-    finds("firewall", "its answers are filtered").await;
+    finds("firewall", "the last minute, or UDP or its answers are filtered").await;
 
     hosts.net.shell(
         "b",

@@ -49,6 +49,7 @@ fn a_node_without_a_mesh_passes_the_checks() {
     for check in ["configuration", "secret", "data_folder"] {
         assert_eq!(verdict(&report, check), "ok", "{report}");
     }
+    assert!(run.stdout.contains("none were checked"), "{run:?}");
     // The limit of open files depends on where the test runs.
     let all = report["verdict"].as_str().unwrap();
     assert_eq!(all, verdict(&report, "file_descriptors"));

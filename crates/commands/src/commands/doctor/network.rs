@@ -154,14 +154,20 @@ fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
         PathState::Silent => Some("no answer, and no sign of its host"),
         _ => None,
     });
-    let filtered = found(|state| (state == PathState::Filtered).then_some("UDP or its answers are filtered"));
+    let filtered = found(|state| match state {
+        PathState::Filtered => Some("UDP or its answers are filtered"),
+        PathState::FilteredOrJustGone => {
+            Some("its host has gone off within the last minute, or UDP or its answers are filtered")
+        }
+        _ => None,
+    });
     let narrow = found(|state| (state == PathState::TooNarrow).then_some("small packets pass, but none of 1200 bytes"));
     let mut findings = vec![
         Finding::new("answers", Verdict::Warning, silent)
             .why("no node runs at these addresses, or their hosts are off or cannot be reached")
             .advice("start a node there, or name any running member with --seed or in `seeds`"),
         Finding::new("firewall", Verdict::Warning, filtered)
-            .why("the host is there, but a firewall at either end or on the way drops the packets")
+            .why("if the host is there, a firewall at either end or on the way drops the packets")
             .advice(
                 "allow UDP to and from the port of the nodes (7400 by default) on both hosts and in between; does \
                  `listen` name the network that leads there? If UDP cannot pass, start the seeds with --carry",

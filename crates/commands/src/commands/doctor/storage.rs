@@ -13,6 +13,11 @@ const FILES: &str = "data_files";
 /// Checks all files in a data directory except those with messages, which `bellwether store verify` reads. `None` if the
 /// folder cannot be read: another check reports that.
 pub(super) fn check_files(data_dir: &Path) -> Option<Finding> {
+    if matches!(data_dir.try_exists(), Ok(false)) {
+        let found =
+            "none were checked: no node has used this directory. If yours uses another, give --config or --data-dir";
+        return Some(Finding::ok(FILES, found));
+    }
     let unread = check_states(&OsDisk, data_dir).ok()?;
     let found: Vec<String> = unread.iter().map(ToString::to_string).collect();
     if found.is_empty() {
