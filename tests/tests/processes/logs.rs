@@ -100,6 +100,9 @@ async fn lines_are_filtered_counted_and_followed_in_all_zones() {
         .await
         .expect(1, &["none of the hosts has the tag"]);
     a.run("logs -g nowhere").await.expect(0, &["no lines were found"]);
+    a.run("logs --host b,c,bb -g nowhere")
+        .await
+        .expect(0, &["-- bb: no member has this name"]);
 
     let mut following = spawn(&mut a.command("logs -f -n 1 --host b -p 3"));
     let mut lines = BufReader::new(following.stdout.take().unwrap()).lines();

@@ -7,6 +7,7 @@ use bellwether::ReplayFrom;
 use bellwether::catalogue::severity;
 use bellwether_client::{Beginning, Client, Delivery, Item, Path, Subscribe, SubscribeError, Subscription};
 use bellwether_message::views::HostList;
+use bellwether_message::views::roster::ListedLife;
 use bellwether_message::{Instance, NodeId, Severity};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -74,7 +75,7 @@ impl Logs {
             let (client, mut missing) = (self.node.connect().await?, Missing::default());
             self.select_tagged_hosts(&client, &mut missing).await?;
             let mut subscription = self.request(&client).open().await.map_err(open_failure)?;
-            self.print(&mut subscription, missing).await
+            self.print(&client, &mut subscription, missing).await
         })
     }
 
@@ -105,6 +106,17 @@ impl Logs {
         Ok(())
     }
 
+    /// Empty if the client may not list the members.
+    async fn hosts_that_are_no_members(&self, client: &Client) -> Vec<&NodeId> {
+        if !self.hosts.is_empty()
+            && let Ok(lives) = client.get::<Vec<ListedLife>>("/v1/lives").await
+        {
+            let is_member = |host: &NodeId| lives.iter().any(|life| life.node == *host);
+            return self.hosts.iter().filter(|host| !is_member(host)).collect();
+        }
+        Vec::new()
+    }
+
     fn request(&self, client: &Client) -> Subscribe {
         let Period { since, until } = self.period;
         let lines = self
@@ -131,7 +143,12 @@ impl Logs {
 
     /// Prints the lines on stdout. What is missing goes to stderr: together after the retained lines, and at once from
     /// then on.
-    async fn print(&self, subscription: &mut Subscription, mut missing: Missing) -> Result<(), Failure> {
+    async fn print(
+        &self,
+        client: &Client,
+        subscription: &mut Subscription,
+        mut missing: Missing,
+    ) -> Result<(), Failure> {
         let (mut output, mut lines) = (Output::stdout(), Lines::for_stdout());
         let (mut is_live, mut is_empty) = (self.lines == Some(0), true);
         while let Some(item) = next_item(subscription, &mut output).await? {
@@ -150,7 +167,9 @@ impl Logs {
             if matches!(&notice, Delivery::Subscribed(report) if !report.joined && !is_live) {
                 print_warnings([NOT_JOINED.to_owned()]);
             }
-            is_live |= matches!(notice, Delivery::Live(_));
+            if matches!(notice, Delivery::Live(_)) && !std::mem::replace(&mut is_live, true) && is_empty {
+                missing.on_no_members(self.hosts_that_are_no_members(client).await);
+            }
             missing.on_notice(&notice, |host| {
                 is_live && (self.hosts.is_empty() || self.hosts.contains(host))
             });

@@ -23,6 +23,7 @@ enum Reason {
     UnknownEnd,
     NoAnswer,
     UnknownTags,
+    NoMember,
 }
 
 impl Missing {
@@ -44,6 +45,11 @@ impl Missing {
         }
     }
 
+    /// Notes hosts that were searched in vain and are no members: nothing shows whether they ever had lines.
+    pub(super) fn on_no_members(&mut self, hosts: Vec<&NodeId>) {
+        hosts.into_iter().for_each(|host| self.add(Reason::NoMember, host));
+    }
+
     /// The lines that were not taken yet.
     pub(super) fn take_lines(&mut self) -> Vec<String> {
         let line = |(reason, hosts): (Reason, BTreeSet<NodeId>)| {
@@ -54,6 +60,11 @@ impl Missing {
                     format!("-- {hosts}: lines from before a crash or stop of the node may be missing")
                 }
                 Reason::NoAnswer => format!("-- {hosts}: the node does not answer, and may have further lines"),
+                Reason::NoMember => {
+                    format!(
+                        "-- {hosts}: no member has this name. If the host has left, the copy of its lines may be gone"
+                    )
+                }
                 Reason::UnknownTags => {
                     format!("-- {hosts}: not searched: the node does not answer, and its tags are unknown")
                 }
