@@ -20,7 +20,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_problems::Problem;
 use bellwether_store::{Disk, DiskHealth, ListedDisk, ReceiptFile};
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -274,6 +274,12 @@ impl NodeContext {
         self.supervisor
             .spawn("files of a stream", async move { drop(answer.send(work.await)) });
         answered.await.unwrap_or_else(|_| Err(StreamError::Stopping.into()))
+    }
+
+    /// Whether the thread of a stream wakes the tasks of a runtime together. With a disk that never blocks, streams have no
+    /// threads of their own.
+    pub(crate) fn wakes_together(&self, runtime: &Handle) -> bool {
+        self.disk.may_block() && runtime.runtime_flavor() == RuntimeFlavor::CurrentThread
     }
 
     /// Whether a node is known to run a release without a feature.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::stream::Stream;
@@ -79,8 +79,7 @@ pub(super) fn wake_after_commit(stream: &Arc<Stream>, answers: Vec<Answering>, h
 /// Tells the senders of copies that more is [written](super::copying::Copying::note_written).
 pub(super) fn wake_senders(stream: &Arc<Stream>) {
     let (node, written) = (&stream.node, stream.copying.written.clone());
-    let has_one_thread = node.runtime.runtime_flavor() == RuntimeFlavor::CurrentThread;
-    match written.receiver_count() > 1 && has_one_thread && node.disk.may_block() {
+    match written.receiver_count() > 1 && node.wakes_together(&node.runtime) {
         true => drop(node.runtime.spawn(async move { written.send_modify(|_| ()) })),
         false => written.send_modify(|_| ()),
     }

@@ -11,7 +11,7 @@ use bellwether_catalogue::event_type::CheckError;
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_mesh::Feature;
 use bellwether_message::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY, Instance, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 
 use super::Router;
 use super::queueing::Destination;
@@ -168,11 +168,9 @@ impl Router {
     /// The request for an append of this task.
     fn waiting(&self, append: Append, bytes: usize) -> (Waiting, Answered) {
         let (mut waiting, answered) = Waiting::new(append, bytes);
-        // With a disk that never blocks, no other thread serves the queue, so answers need not be passed between
-        // threads.
-        if self.node.disk.may_block() {
-            waiting.runtime = runtime_with_one_thread();
-        }
+        // Outside of a task, nothing shows that the runtime is running.
+        let runtime = tokio::task::try_id().and_then(|_| Handle::try_current().ok());
+        waiting.runtime = runtime.filter(|runtime| self.node.wakes_together(runtime));
         (waiting, answered)
     }
 
@@ -277,12 +275,4 @@ impl Router {
             None => Ok(None),
         }
     }
-}
-
-/// The runtime of this task, if it has a single thread.
-fn runtime_with_one_thread() -> Option<Handle> {
-    // Outside of a task, nothing shows that the runtime is running.
-    tokio::task::try_id()?;
-    let runtime = Handle::try_current().ok()?;
-    (runtime.runtime_flavor() == RuntimeFlavor::CurrentThread).then_some(runtime)
 }
