@@ -63,6 +63,11 @@ fn acknowledged_problems_outlast_an_hour_and_a_restart_of_all_nodes() {
     holds(3, &[&failures[..], &acknowledgements, &ends].concat());
 }
 
+#[test]
+fn a_stopped_host_is_reported_again_after_a_resolution() {
+    holds(HOSTS, &[Stop(3), Resolve(Stopped(3)), Start(3)]);
+}
+
 /// Each end of the link may raise the alert, and take itself for the sender.
 #[test]
 fn a_cut_between_any_two_hosts_pages_once_and_once_more_after_a_resolution() {

@@ -60,7 +60,8 @@ impl Step {
     pub(crate) fn minutes(self) -> u64 {
         match self {
             Self::Wait(minutes) => minutes,
-            Self::Stop(_) => 12,
+            // A resolved alert opens again after the delay of its kind.
+            Self::Stop(_) | Self::Resolve(Trouble::Stopped(_)) => 12,
             Self::RaidWorks | Self::Resolve(Trouble::Raid) => 6,
             Self::Acknowledge(_) => 1,
             _ => 3,
