@@ -167,7 +167,9 @@ impl Logs {
             if matches!(&notice, Delivery::Subscribed(report) if !report.joined && !is_live) {
                 print_warnings([NOT_JOINED.to_owned()]);
             }
-            if matches!(notice, Delivery::Live(_)) && !std::mem::replace(&mut is_live, true) && is_empty {
+            let ends_replay = !is_live && matches!(notice, Delivery::Live(_));
+            is_live |= ends_replay;
+            if ends_replay && is_empty {
                 missing.on_no_members(self.hosts_that_are_no_members(client).await);
             }
             missing.on_notice(&notice, |host| {

@@ -144,7 +144,7 @@ async fn read_topics(
                     });
                     messages.extend(is_wanted.then_some(message));
                 }
-                // Gaps of feeds also count the messages on other topics, and those that were appended.
+                // The count of a gap may include messages on other topics, and appended messages, which the stream has.
                 Delivery::Gap(gap) if matches!(gap.cause, GapCause::Unreachable | GapCause::Restarted) => {
                     tracing::warn!(
                         stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
