@@ -170,7 +170,7 @@ impl Settings {
         let mut config = Config::resolve(self.layer()?).map_err(Failure::usage)?;
         config.version = Build::current().version;
         check_log(&config)?;
-        let mut config = config.with_storage_of_programs();
+        let mut config = config.with_storage_of_programs().watching_its_host();
         config.keeps_history = true;
         Ok(with_stored_name(config))
     }

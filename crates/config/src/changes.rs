@@ -12,7 +12,7 @@ use super::layer::NODE;
 use super::limits::LIMITS;
 
 /// The settings that differ between two configurations, by dotted key as in the file. The tables `access`, `checks`,
-/// `endpoints`, `health_monitoring.stores`, `tags` and `thresholds` count as one setting each. Secrets and the contents of
+/// `endpoints`, `health_monitoring.stores`, `resources`, `tags` and `thresholds` count as one setting each. Secrets and the contents of
 /// referenced files are not compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -67,6 +67,9 @@ impl Config {
         changes.add_table(INTEGRATION, old, new, str::to_owned);
         if !old.store_monitoring.is_empty() || !new.store_monitoring.is_empty() {
             changes.add(STORES, old.store_monitoring != new.store_monitoring, false);
+        }
+        if !old.resources.is_empty() || !new.resources.is_empty() {
+            changes.add("resources", old.resources != new.resources, false);
         }
         if !old.tags.is_empty() || !new.tags.is_empty() {
             changes.add("tags", old.tags != new.tags, false);

@@ -38,6 +38,7 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         self.check_numbers()?;
         self.check_integration()?;
+        self.check_resources()?;
         self.check_thresholds()?;
         self.check_tags()?;
         self.check_checks()?;

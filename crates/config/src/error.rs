@@ -285,6 +285,16 @@ pub enum ConfigError {
     /// The secret file is too large.
     #[error("the secret file {} has more than {limit} bytes; is it the right file?", file.display())]
     SecretFileTooLarge { file: PathBuf, limit: usize },
+    /// In a table of `resources`, the warning level is not below the critical level.
+    #[error(
+        "{setting}: this would warn at {warning} percent and be critical at {critical}; set `warning_percent` below \
+         `critical_percent` in this table"
+    )]
+    ResourceLimitsReversed {
+        setting: Setting,
+        warning: f64,
+        critical: f64,
+    },
 }
 
 /// Completes an "unknown …" message: with the nearest known word if one is similar, else with all of them. `prefix` is

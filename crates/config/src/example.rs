@@ -4,6 +4,7 @@ use super::checks::CHECK_EXAMPLE;
 use super::endpoints::ENDPOINT_EXAMPLE;
 use super::instance::INSTANCE_EXAMPLE;
 use super::integration::INTEGRATION_EXAMPLE;
+use super::integration::resources::RESOURCE_EXAMPLE;
 use super::integration::store_monitoring::STORE_EXAMPLE;
 use super::layer::NODE_EXAMPLE;
 use super::limits::LIMITS_EXAMPLE;
@@ -26,6 +27,13 @@ const INSTANCES: &str = "\
 # security and logging, each with a table like this one and its own defaults, which `bellwether config show` prints. The
 # environment variables contain the name of the instance: BELLWETHER_EVENTS_QUEUE_MESSAGES.
 #[instances.events]
+
+";
+
+const RESOURCES: &str = "\
+# Limits of one resource: cpu, memory, disk or inodes. Or of the space and inodes of one mount: [resources.\"/srv/data\"].
+# A mount takes missing keys from the resource, and a resource from [reporters]. They can only be set in this file.
+#[resources.memory]
 
 ";
 
@@ -71,12 +79,14 @@ const ROUTE: &str = "\
 
 ";
 
-const PARTS: [&str; 16] = [
+const PARTS: [&str; 18] = [
     INTRODUCTION,
     NODE_EXAMPLE,
     INSTANCES,
     INSTANCE_EXAMPLE,
     INTEGRATION_EXAMPLE,
+    RESOURCES,
+    RESOURCE_EXAMPLE,
     STORES,
     STORE_EXAMPLE,
     TAGS_AND_CHECKS,

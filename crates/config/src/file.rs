@@ -3,7 +3,7 @@
 mod hints;
 mod source;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bellwether_message::Topic;
 use bellwether_message::views::Selector;
@@ -17,6 +17,7 @@ use super::endpoint::ROUTE_KEYS;
 use super::endpoints::{ENDPOINT, EndpointLayer};
 use super::error::ConfigError;
 use super::instance::INSTANCE;
+use super::integration::resources::{RESOURCE, RESOURCE_NAMES};
 use super::integration::store_monitoring::{STORE, STORES};
 use super::integration::{INTEGRATION, is_table};
 use super::layer::{Layer, NODE};
@@ -67,6 +68,7 @@ impl Layer {
             "endpoints" => self.endpoints = Some(self.take_endpoints(source, &entry)?),
             "thresholds" => self.thresholds = Some(self.take_tables(source, &entry, THRESHOLD)?),
             "instances" => return self.take_instances(source, &entry),
+            "resources" => return self.take_resources(source, &entry),
             "tags" => return self.take_tags(source, &entry),
             "checks" => return self.take_checks(source, &entry),
             "limits" => {
@@ -200,6 +202,27 @@ impl Layer {
             }
             let layer = self.take_table(source, &entry, STORE)?;
             self.stores.insert(entry.key.to_owned(), layer);
+        }
+        Ok(())
+    }
+
+    fn take_resources(&mut self, source: &Source<'_>, table: &Entry<'_>) -> Result<(), ConfigError> {
+        for mut entry in source.entries(table.table()?, "resources.") {
+            // As the kernel lists a mount point: without a slash at the end.
+            let name = PathBuf::from_iter(Path::new(entry.key).components())
+                .display()
+                .to_string();
+            if !name.starts_with('/') && !RESOURCE_NAMES.contains(&name.as_str()) {
+                let names = RESOURCE_NAMES.join(", ");
+                let hint = format!("the resources are {names}, and mount points, as in [resources.\"/srv/data\"]");
+                return Err(source.unknown_key(&entry, hint));
+            }
+            if self.integration.resources.contains_key(&name) {
+                return Err(source.unknown_key(&entry, format!("`{name}` has a table already; merge the two")));
+            }
+            entry.path = format!("resources.{name}");
+            let layer = self.take_table(source, &entry, RESOURCE)?;
+            self.integration.resources.insert(name, layer);
         }
         Ok(())
     }

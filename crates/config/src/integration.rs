@@ -1,6 +1,7 @@
 //! Settings of the integration.
 
 mod health_monitoring;
+pub(crate) mod resources;
 pub(crate) mod store_monitoring;
 mod subscription_health;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use bellwether_message::views::Selector;
 
 pub use self::health_monitoring::HealthMonitoring;
+use self::resources::ResourceLayer;
 pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
 use super::definition::{Bounds, Definition, tables, within};
@@ -72,6 +74,17 @@ tables! {
 
         /// Usage of memory, disk or CPU in percent from which the alert is critical, 1 to 100.
         resource_critical_percent = 90 => resource_critical { range: PERCENT, };
+
+        /// With `health`: space and inodes of all local, writable file systems. false: only those of data_dir, and of
+        /// the mounts in [resources]. A node inside a Rust program has false by default.
+        mounts = true => report_mounts {};
+
+        /// With `health`: units of systemd that have failed or keep restarting. A node inside a Rust program has false
+        /// by default.
+        units = true => report_units {};
+
+        /// Units that raise no such alert, such as "fwupd-refresh" or "backup@*.service".
+        except_units = [] => except_units {};
     }
 
     /// How the health of subscriptions is monitored, and how failing ones are protected.
@@ -187,6 +200,18 @@ pub struct IntegrationSettings {
     pub resource_warning: f64,
     /// Usage in percent from which the alert is critical, 1 to 100. Default 90.
     pub resource_critical: f64,
+    /// The tables in `resources`, by the name of a resource or by a mount point.
+    #[doc(hidden)]
+    pub resources: BTreeMap<String, ResourceLayer>,
+    /// Whether the health of the host includes all its local, writable file systems. Default false.
+    pub report_mounts: bool,
+    /// Whether the health of the host includes the units of systemd. Default false.
+    pub report_units: bool,
+    /// Units that raise no alert. `*` stands for any text, and `.service` may be left out. Default none.
+    pub except_units: Vec<String>,
+    /// The units whose failure a check reports.
+    #[doc(hidden)]
+    pub checked_units: Vec<String>,
     /// How the health of subscriptions is monitored.
     pub health_monitoring: HealthMonitoring,
     /// The stores that are monitored differently, by name. Default none.
@@ -217,6 +242,11 @@ impl Default for IntegrationSettings {
             instances_interval: Duration::from_secs(5),
             resource_warning: 75.0,
             resource_critical: 90.0,
+            resources: BTreeMap::new(),
+            report_mounts: false,
+            report_units: false,
+            except_units: Vec::new(),
+            checked_units: Vec::new(),
             health_monitoring: HealthMonitoring::default(),
             store_monitoring: BTreeMap::new(),
             alerting: Alerting::default(),

@@ -12,6 +12,7 @@ use super::definition::{Flag, Form, Given, TableLayer, Value, flag, layer, withi
 use super::endpoints::EndpointLayer;
 use super::error::ConfigError;
 use super::instance::{InstanceLayer, instance_key};
+use super::integration::resources::resource_key;
 use super::integration::store_monitoring::{StoreMonitoring, store_key};
 use super::origin::{Origin, Origins};
 use super::secrets::SecretSource;
@@ -374,6 +375,9 @@ impl Layer {
         }
         for (store, layer) in &self.stores {
             keys.extend(layer.keys().into_iter().map(|key| store_key(store, key)));
+        }
+        for (name, layer) in &self.integration.resources {
+            keys.extend(layer.keys().into_iter().map(|key| resource_key(name, key)));
         }
         keys.extend(self.tags.keys().map(|name| format!("tags.{name}")));
         keys.extend(self.checks.keys().map(|name| format!("checks.{name}")));

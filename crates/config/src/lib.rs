@@ -71,6 +71,8 @@ pub use self::host_defaults::{default_data_dir, host_name};
 pub use self::instance::InstanceLayer;
 use self::instance::instance_key;
 use self::integration::INTEGRATION;
+#[doc(hidden)]
+pub use self::integration::resources::{ResourceLayer, ResourceLimits};
 pub use self::integration::{
     Alerting, BreakerSettings, HealthMonitoring, HealthSettings, IntegrationSettings, StoreMonitoring,
 };
@@ -290,6 +292,7 @@ impl Config {
             .integration
             .apply(INTEGRATION, &mut config.integration, |key| origins.setting(key))?;
         config.integration.store_monitoring = layer.stores;
+        config.integration.resources = layer.integration.resources;
         config.integration.tags = layer.tags;
         config.checks = checks::resolve(layer.checks, &origins)?;
         thresholds::resolve(&mut config.integration, layer.thresholds.unwrap_or_default(), &origins)?;

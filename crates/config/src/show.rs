@@ -13,6 +13,7 @@ use super::definition::{Definition, Value};
 use super::endpoint::{ROUTE_KEYS, Secret};
 use super::endpoints::{ENDPOINT, endpoint_key};
 use super::instance::{INSTANCE, instance_key};
+use super::integration::resources::{RESOURCE, resource_key};
 use super::integration::store_monitoring::{STORE, STORES, store_key};
 use super::integration::{INTEGRATION, tables};
 use super::layer::NODE;
@@ -53,6 +54,7 @@ impl Config {
             lines.settings(of_table, &integration, str::to_owned);
         }
         lines.stores();
+        lines.resources();
         lines.tags();
         lines.checks();
         lines.thresholds();
@@ -138,6 +140,19 @@ impl Lines<'_> {
                     definition,
                     given.value(definition.key),
                     &store_key(store, definition.key),
+                );
+            }
+        }
+    }
+
+    fn resources(&mut self) {
+        for (name, given) in &self.config.integration.resources {
+            self.push(&format!("\n[resources.{}]", text(name.clone())));
+            for definition in RESOURCE {
+                self.setting(
+                    definition,
+                    given.value(definition.key),
+                    &resource_key(name, definition.key),
                 );
             }
         }

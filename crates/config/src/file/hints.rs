@@ -43,6 +43,7 @@ pub(super) fn above_the_tables(key: &str) -> String {
         "thresholds",
         "access",
         "limits",
+        "resources",
     ]
     .into_iter()
     .chain(tables());

@@ -135,6 +135,8 @@ impl<'a> Entry<'a> {
                 table("instances.NAME")
             } else if self.path.starts_with("checks") {
                 table("checks.NAME")
+            } else if self.path.starts_with("resources") {
+                table("resources.NAME")
             } else if self.path.starts_with(STORES) {
                 table(&format!("{STORES}.NAME"))
             } else {

@@ -58,7 +58,12 @@ fn the_example_states_the_defaults() {
     let store = integration.store_monitoring.remove("orders").unwrap();
     assert_eq!(store, default.integration.health_monitoring.into());
     assert_eq!(integration.tags.remove("role").as_deref(), Some("web"));
-    assert_eq!(integration, default.integration);
+    assert_eq!(
+        integration.limits_of("memory", None),
+        default.integration.limits_of("memory", None)
+    );
+    integration.resources.remove("memory").unwrap();
+    assert_eq!(integration, default.watching_its_host().integration);
     let plain = Config::resolve(file("[checks.shop]\nhttp = 'http://127.0.0.1:8080/health'").unwrap());
     assert_eq!(example.checks, plain.unwrap().checks);
     let settings = |rule: ThresholdRule| (rule.sustained, rule.hysteresis);

@@ -19,10 +19,15 @@ fn every_setting_is_read_from_a_file_and_the_environment() {
             Value::Decimal(number) => ((number + 1.5).to_string(), Value::Decimal(number + 1.5)),
             // The test of the proxy reads these.
             Value::Text(_) | Value::Texts(_) if definition.table() == "proxy" => continue,
+            Value::Texts(_) => ("shop".to_owned(), Value::Texts(vec!["shop".to_owned()])),
             other => panic!("{other:?}"),
         };
+        let in_file = match value {
+            Value::Texts(_) => format!("['{typed}']"),
+            _ => typed.clone(),
+        };
         let value = Some(value);
-        let of_file = Config::resolve(file(&text(definition, &typed)).unwrap()).unwrap();
+        let of_file = Config::resolve(file(&text(definition, &in_file)).unwrap()).unwrap();
         assert_eq!(definition.read(&of_file.integration), value, "{}", definition.key);
         let line = Origin::File {
             file: "bellwether.toml".into(),
@@ -34,6 +39,7 @@ fn every_setting_is_read_from_a_file_and_the_environment() {
         let environment = environment(&[(&name, &typed)]).unwrap();
         let weaker = match default {
             Some(Value::Flag(on)) => on.to_string(),
+            Some(Value::Texts(_)) => "['other']".to_owned(),
             _ => range(definition).max.to_string(),
         };
         let weaker = file(&text(definition, &weaker)).unwrap();
