@@ -15,6 +15,11 @@ use crate::net::Net;
 
 /// From this size on, the input of a command is a load: an unoptimised node takes seconds for it.
 const LOAD_BYTES: usize = 1024 * 1024;
+/// Variables with which a node leaves alone the mounts and units of the machine that runs the tests.
+pub const WITHOUT_HOST: [(&str, &str); 2] = [
+    ("BELLWETHER_REPORTERS_MOUNTS", "false"),
+    ("BELLWETHER_REPORTERS_UNITS", "false"),
+];
 
 /// Returns a command for the program `bellwether`, without the settings in this test's environment.
 pub fn bellwether() -> Command {

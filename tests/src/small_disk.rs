@@ -11,10 +11,10 @@ use crate::environment::skip;
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts it on a new folder. If this machine does not allow that, prints the reason and returns `None`, or panics
+    /// Mounts it on a folder, which it creates. If this machine does not allow that, prints the reason and returns `None`, or panics
     /// in CI.
     pub fn mount(folder: &Path, size: &str) -> Option<Self> {
-        fs::create_dir(folder).expect("a new folder");
+        fs::create_dir_all(folder).expect("a folder");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]);
         let output = mount.arg(folder).output().expect("`mount` can be run");

@@ -12,7 +12,7 @@ mod commands {
 }
 
 use bellwether_tests::deadline::{eventually, soon};
-use bellwether_tests::program::{Finished, shell, signal, spawn};
+use bellwether_tests::program::{Finished, WITHOUT_HOST, shell, signal, spawn};
 use bellwether_tests::{Lab, port};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -145,6 +145,7 @@ async fn the_demo_exits_with_0_on_ctrl_c() {
 fn command(lab: &Lab, secret: &str, line: &str) -> Command {
     let mut command = shell(&format!("exec {line}"));
     command.env("HOME", lab.folder()).env_remove("XDG_STATE_HOME");
+    command.envs(WITHOUT_HOST);
     if !secret.is_empty() {
         command.env("SECRET_KEY_BASE", secret);
     }

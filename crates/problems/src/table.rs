@@ -113,6 +113,12 @@ table! {
     /// Processors, memory or disk of a host are used up.
     ResourceCritical = "resource_critical": Row::new(Condition, OwnNode, Critical, "threshold").after_seconds(60)
         .remedy("the-alerts-resource_critical-and-resource_warning", "find what uses the resource, or give the host more");
+    /// A unit of systemd has failed, or keeps restarting.
+    UnitFailing = "unit_failing": Row::new(Condition, OwnNode, Warning, "unit").after_seconds(60)
+        .remedy("the-alert-unit_failing", "read the logs of the units that `systemctl --failed` lists on that host");
+    /// A node cannot measure a file system, or cannot ask systemd.
+    HostUnwatched = "host_unwatched": Row::new(Condition, OwnNode, Warning, "part").after_seconds(60)
+        .remedy("the-alert-host_unwatched", "try `df` and `systemctl --failed` on that host, as the user of the node");
     /// The disk with the data directory takes no writes.
     DiskFailing = "disk_failing": Row::new(Condition, OwnNode, Error, "node")
         .doctor(Check::Disks, Level::Critical,

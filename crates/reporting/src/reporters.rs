@@ -14,6 +14,7 @@ mod meshes;
 mod metrics;
 mod peers;
 pub(crate) mod system;
+mod units;
 mod zones;
 
 use std::sync::Arc;
@@ -61,12 +62,14 @@ pub(crate) fn spawn(node: &ReportersPart) {
 
 async fn watch_node(node: ReportersPart) {
     let health = |s: &IntegrationSettings| {
-        let settings = (s.health_interval, s.resource_warning, s.resource_critical);
-        s.report_health.then_some(settings)
+        let limits = (s.resource_warning, s.resource_critical, s.resources.clone());
+        s.report_health.then_some((s.health_interval, s.report_mounts, limits))
     };
+    let units = |s: &IntegrationSettings| (s.report_health && s.report_units).then_some(s.health_interval);
     let metrics = |s: &IntegrationSettings| s.report_metrics.then_some(s.metrics_interval);
     tokio::join!(
         restart_on_change(node.clone(), health, health::run),
+        restart_on_change(node.clone(), units, units::run),
         restart_on_change(node.clone(), instances_interval, bus::run),
         restart_on_change(node.clone(), metrics, metrics::run),
     );
@@ -97,12 +100,18 @@ pub(crate) fn end_alerts_of_disabled(node: &ReportersPart) {
     {
         let settings = node.integration.settings.borrow();
         if !settings.report_health {
-            kinds.extend([Kind::ResourceWarning, Kind::ResourceCritical]);
+            kinds.extend([Kind::ResourceWarning, Kind::ResourceCritical, Kind::HostUnwatched]);
+        }
+        if !settings.report_health || !settings.report_units {
+            kinds.push(Kind::UnitFailing);
         }
         if !settings.report_instances {
             kinds.extend(BusRule::ALL.map(bus::kind_of));
             kinds.push(Kind::BusInstanceUnavailable);
         }
+    }
+    if kinds.contains(&Kind::UnitFailing) {
+        node.keeper().end(units::unwatched(node, "no longer watches its units"));
     }
     for kind in kinds {
         node.keeper().report(kind, [], |alert| alert.reporter == *node.id());

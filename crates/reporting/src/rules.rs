@@ -12,7 +12,8 @@
 //! - [`lateness`]: when a node doubts itself, and reports nothing about others.
 //! - [`mesh_identity`]: whether two meshes were joined by mistake.
 //! - [`bus_rules`]: alerts about an instance's publishers, consumers and message volume.
-//! - [`resources`]: alerts about the host's CPU, memory and disk.
+//! - [`resources`]: alerts about the host's CPU, memory and file systems.
+//! - `mounts`, `units`: which file systems count, and which units of systemd are in trouble.
 //! - [`threshold`]: configurable limits on metrics.
 //! - [`alert_book`]: the life cycle of alerts.
 //! - [`keeping`]: when a node publishes a problem as an alert.
@@ -40,9 +41,11 @@ pub mod mesh_identity;
 pub mod peer_troubles;
 
 pub mod bus_rules;
+pub(crate) mod mounts;
 pub mod resources;
 pub mod stale_failures;
 pub mod threshold;
+pub(crate) mod units;
 
 pub mod alert_book;
 pub mod budget;
@@ -65,3 +68,4 @@ pub mod subscription_health;
 pub mod subsystems;
 
 mod truncated;
+mod wildcard;

@@ -35,6 +35,7 @@ impl NodeCommand {
         command.args(["start", "--name", name, "--data-dir"]).arg(data);
         // Tests must receive only messages that they published themselves.
         command.env("BELLWETHER_INTEGRATION_ENABLED", "false");
+        command.envs(program::WITHOUT_HOST);
         Self {
             name: name.to_owned(),
             command,
@@ -102,7 +103,11 @@ impl NodeCommand {
     }
 
     /// Runs another program, such as that of an earlier release.
-    pub fn program(self, program: &Path) -> Self {
+    pub fn program(mut self, program: &Path) -> Self {
+        // A release refuses variables that it does not know.
+        for (name, _) in program::WITHOUT_HOST {
+            self.command.env_remove(name);
+        }
         self.run_by(Command::new(program))
     }
 

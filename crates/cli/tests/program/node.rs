@@ -3,6 +3,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Child, ChildStderr, Stdio};
 
 use bellwether_tests::Lab;
+use bellwether_tests::program::WITHOUT_HOST;
 use rustix::process::Signal;
 
 use crate::program::run::{Run, bellwether, lines_of, run, signal, words};
@@ -54,6 +55,7 @@ impl RunningNode {
             usual.extend(["--http", &http]);
         }
         let mut child = bellwether(&[&usual[..], arguments].concat())
+            .envs(WITHOUT_HOST)
             .envs(variables.iter().copied())
             .stderr(Stdio::piped())
             .spawn()

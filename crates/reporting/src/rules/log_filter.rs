@@ -11,7 +11,6 @@
 
 mod book;
 mod rule;
-mod wildcard;
 
 use std::sync::Arc;
 use std::time::Duration;

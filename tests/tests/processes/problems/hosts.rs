@@ -1,6 +1,7 @@
 //! Scenes with faults of a host: its disk, its clock and its files.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 
 use bellwether_tests::SmallDisk;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
@@ -25,6 +26,44 @@ pub(super) async fn disks_fill_up(mut stage: Stage) {
     stage.join("w a b").await;
     let keys = "resource_warning:a:disk resource_critical:b:disk";
     check(&mut stage, keys, async |_| enlarge(&disks)).await;
+}
+
+/// A script stands in for `systemctl`. `deploy/checks/booted-host` has the real program.
+pub(super) async fn a_unit_fails_and_a_mount_is_out_of_reach(mut stage: Stage) {
+    let (outer, inner) = (stage.data_dir("outer"), stage.data_dir("outer/inner"));
+    let Some(_disk) = SmallDisk::mount(&inner, "1m") else {
+        return;
+    };
+    // The path of the mount now leads into a loop, which not even root can follow.
+    let cover = SmallDisk::mount(&outer, "1m").unwrap();
+    symlink(&inner, &inner).unwrap();
+    let failed = stage
+        .lab
+        .write("failed", "shop.service loaded failed failed The shop\n");
+    let script = format!(
+        "#!/bin/sh\n[ $1 = show ] || exec /bin/cat {failed:?}\necho Id=shop.service\necho ActiveState=active\n"
+    );
+    fs::set_permissions(stage.lab.write("systemctl", &script), PermissionsExt::from_mode(0o755)).unwrap();
+    stage.configure(
+        "a",
+        &format!("integration.health_broadcast_interval_ms = 2000\n[resources.{inner:?}]"),
+    );
+    let folder = stage.lab.folder().to_owned();
+    stage.host("a").command = Box::new(move |node| {
+        let node = node.variable("BELLWETHER_REPORTERS_HEALTH", "true");
+        node.variable("BELLWETHER_REPORTERS_UNITS", "true")
+            .variable("PATH", &folder)
+    });
+    stage.join("w a").await;
+    check(
+        &mut stage,
+        "unit_failing:a:shop.service host_unwatched:a:mounts",
+        async |_| {
+            fs::write(failed, "").unwrap();
+            drop(cover);
+        },
+    )
+    .await;
 }
 
 pub(super) async fn disks_are_full_or_read_only(mut stage: Stage) {

@@ -131,6 +131,8 @@ impl Nodes {
         let log = std::fs::File::create(self.log(node)).context("cannot create the log of a node")?;
         let mut command = this_program()?;
         command.env("SECRET_KEY_BASE", &self.secret);
+        // The troubles of the user's own machine are no part of the story.
+        command.envs(["BELLWETHER_REPORTERS_MOUNTS", "BELLWETHER_REPORTERS_UNITS"].map(|name| (name, "false")));
         command.args(["start", "--name", NAMES[node]]);
         command.arg("--data-dir").arg(self.data.path().join(NAMES[node]));
         command.args([

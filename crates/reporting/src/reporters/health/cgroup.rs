@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use super::sampler::Size;
+use crate::rules::mounts::Mount;
 
 /// The hierarchies that limit this process. `None` if a hierarchy does not exist, as on other systems than Linux.
 #[derive(Debug)]
@@ -47,8 +48,8 @@ enum Version {
 impl Cgroups {
     /// Finds the cgroups of this process in `/proc` and `/sys`, which are in the folder `root`.
     pub(super) fn find(root: &Path) -> Self {
-        let read = |file: &str| read_to_string(root.join("proc/self").join(file)).unwrap_or_default();
-        let (cgroups, mounts) = (read("cgroup"), read("mountinfo"));
+        let cgroups = read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+        let mounts = Mount::all(&std::fs::read(root.join("proc/self/mountinfo")).unwrap_or_default());
         let find = |controller| Hierarchy::find(root, controller, &cgroups, &mounts);
         Self {
             memory: find("memory"),
@@ -62,10 +63,15 @@ impl Cgroups {
     pub(super) fn memory(&self) -> Option<Size> {
         let memory = self.memory.as_ref()?;
         let size = |group: PathBuf| match memory.version {
-            Version::Two => memory_size(&group, ["memory.max", "memory.current", "inactive_file"]),
+            Version::Two => memory_size(
+                &group,
+                ["memory.max", "memory.current"],
+                &["inactive_file", "active_file", "slab_reclaimable"],
+            ),
             Version::One => memory_size(
                 &group,
-                ["memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"],
+                ["memory.limit_in_bytes", "memory.usage_in_bytes"],
+                &["total_inactive_file", "total_active_file"],
             ),
         };
         memory
@@ -73,6 +79,11 @@ impl Cgroups {
             .into_iter()
             .filter_map(size)
             .min_by_key(|size| size.total)
+    }
+
+    /// Processes of the container that were killed for lack of memory. `None` on a host, whose root cgroup has no such count.
+    pub(super) fn memory_kills(&self) -> Option<u64> {
+        field(&self.memory.as_ref()?.mount.join("memory.events"), "oom_kill")
     }
 
     /// The text of the file `cpu.pressure` of the process's own cgroup.
@@ -115,7 +126,7 @@ impl Cgroups {
 impl Hierarchy {
     /// Finds the hierarchy of a controller by the contents of `/proc/self/cgroup` and `/proc/self/mountinfo`
     /// (cgroups(7), proc(5)).
-    fn find(root: &Path, controller: &str, cgroups: &str, mounts: &str) -> Option<Self> {
+    fn find(root: &Path, controller: &str, cgroups: &str, mounts: &[Mount]) -> Option<Self> {
         let has = |list: &str| list.split(',').any(|name| name == controller);
         let mut lines = cgroups.lines().filter_map(|line| {
             let (_, rest) = line.split_once(':')?;
@@ -126,19 +137,12 @@ impl Hierarchy {
             Some((_, own)) => (Version::One, own),
             None => (Version::Two, lines.find(|(controllers, _)| controllers.is_empty())?.1),
         };
-        let (mounted, mount) = mounts.lines().find_map(|line| {
-            let (place, kind) = line.split_once(" - ")?;
-            let mut place = place.split(' ').skip(3);
-            let mut kind = kind.split(' ');
-            let is_wanted = match (kind.next()?, version) {
-                ("cgroup2", Version::Two) => true,
-                ("cgroup", Version::One) => has(kind.nth(1)?),
-                _ => false,
-            };
-            is_wanted.then_some((place.next()?, place.next()?))
+        let mount = mounts.iter().find(|mount| match version {
+            Version::Two => mount.kind == "cgroup2",
+            Version::One => mount.kind == "cgroup" && has(&mount.options),
         })?;
         // A container may see only its own part of the hierarchy, with a path that leads out of it.
-        let own = Path::new(own).strip_prefix(mounted).unwrap_or(Path::new(""));
+        let own = Path::new(own).strip_prefix(&mount.root).unwrap_or(Path::new(""));
         let mut own = match own.components().any(|part| part == Component::ParentDir) {
             true => Path::new(""),
             false => own,
@@ -150,7 +154,7 @@ impl Hierarchy {
         }
         Some(Self {
             version,
-            mount: root.join(mount.trim_start_matches('/')),
+            mount: root.join(mount.point.strip_prefix("/").ok()?),
             own: own.to_owned(),
         })
     }
@@ -190,12 +194,13 @@ fn count_cpus(list: &str) -> Option<f64> {
     list.trim().split(',').map(count).sum()
 }
 
-/// Reads the limit of a cgroup and its usage, from the two files and the field of `memory.stat` named. Cached files
-/// that have not been used for a while do not count: the kernel drops them when the memory is needed.
-fn memory_size(group: &Path, [limit, used, cache]: [&str; 3]) -> Option<Size> {
+/// Reads the limit of a cgroup and its usage from two files. The `caches` in `memory.stat` do not count, as for `free`: the
+/// kernel drops them when the memory is needed.
+fn memory_size(group: &Path, [limit, used]: [&str; 2], caches: &[&str]) -> Option<Size> {
     let total = number(&group.join(limit))?;
     let used: u64 = number(&group.join(used))?;
-    let cached = field(&group.join("memory.stat"), cache).unwrap_or_default();
+    let stat = read_to_string(group.join("memory.stat")).unwrap_or_default();
+    let cached: u64 = caches.iter().filter_map(|cache| field_in(&stat, cache)).sum();
     Size::new(total, total.saturating_sub(used.saturating_sub(cached)))
 }
 
@@ -205,10 +210,20 @@ fn number(file: &Path) -> Option<u64> {
 }
 
 /// The number after a name in a file with lines of both.
-fn field(file: &Path, name: &str) -> Option<u64> {
-    let text = read_to_string(file).ok()?;
+pub(super) fn field(file: &Path, name: &str) -> Option<u64> {
+    field_in(&read_to_string(file).ok()?, name)
+}
+
+/// The number at the end of the line that begins with `name`.
+pub(super) fn field_in(text: &str, name: &str) -> Option<u64> {
     let mut fields = text.lines().filter_map(|line| line.split_once(' '));
-    fields.find(|(known, _)| *known == name)?.1.trim().parse().ok()
+    fields
+        .find(|(known, _)| *known == name)?
+        .1
+        .split_whitespace()
+        .next_back()?
+        .parse()
+        .ok()
 }
 
 fn ratio(quota: u64, period: u64) -> Option<f64> {
@@ -253,7 +268,9 @@ mod tests {
             sys/fs/cgroup/memory.current: 209715200
             sys/fs/cgroup/memory.stat: anon 104857600
             sys/fs/cgroup/memory.stat: file 104857600
-            sys/fs/cgroup/memory.stat: inactive_file 94371840
+            sys/fs/cgroup/memory.stat: inactive_file 10485760
+            sys/fs/cgroup/memory.stat: active_file 73400320
+            sys/fs/cgroup/memory.stat: slab_reclaimable 10485760
             sys/fs/cgroup/cpu.max: 150000 100000
             sys/fs/cgroup/cpu.stat: usage_usec 2500000
             sys/fs/cgroup/cpu.stat: user_usec 2000000
@@ -295,7 +312,8 @@ mod tests {
             sys/fs/cgroup/memory/memory.limit_in_bytes: 1048576
             sys/fs/cgroup/memory/memory.usage_in_bytes: 1048576
             sys/fs/cgroup/memory/memory.stat: inactive_file 7
-            sys/fs/cgroup/memory/memory.stat: total_inactive_file 262144
+            sys/fs/cgroup/memory/memory.stat: total_inactive_file 131072
+            sys/fs/cgroup/memory/memory.stat: total_active_file 131072
             sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us: 50000
             sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us: 100000
             sys/fs/cgroup/cpu,cpuacct/cpuacct.usage: 8000000

@@ -1,22 +1,29 @@
 //! Samples the host: usage of CPU, memory and disk. In a container with limits, CPU and memory are the container's.
 
+use std::collections::BTreeSet;
 use std::fs::read_to_string;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Instant;
 
+use bellwether_config::IntegrationSettings;
 use sysinfo::System;
 
-use super::cgroup::{Cgroups, CpuShare};
-use crate::rules::resources::{Resource, ResourceSample};
+use super::cgroup::{Cgroups, CpuShare, field, field_in};
+use super::file_systems::{FileSystem, FileSystems};
+use super::programs::Programs;
+use crate::rules::mounts::Mount;
+use crate::rules::resources::Resource;
 
+const MOUNTS: &str = "/proc/self/mountinfo";
+/// The figures of the cache of ZFS. A container sees those of its host.
+const ZFS_CACHE: &str = "/proc/spl/kstat/zfs/arcstats";
 /// Identifies a host until it is started again, also in containers.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// How long programs wait for a processor (Pressure Stall Information, proc(5)).
 const CPU_PRESSURE: &str = "/proc/pressure/cpu";
 
 /// One sample of the host or container. Values that could not be read are `None`.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Sample {
     /// Percent of all CPUs since the previous sample.
     pub(super) cpu_usage: Option<f64>,
@@ -30,10 +37,29 @@ pub(super) struct Sample {
     pub(super) took_ms: u64,
     /// Percent of the last five minutes in which programs waited for a processor.
     pub(super) cpu_pressure: Option<f64>,
-    /// Scheduling delay of this process, if it was measured.
-    pub(super) delay: Option<Duration>,
-    /// The names of the processors, memory and file system, unless they belong to a container alone.
-    observed: [Option<String>; 3],
+    /// Everything that has limits. No limit for the load would fit every host.
+    pub(super) readings: Vec<Reading>,
+    /// The mounts that could not be measured, each with the reason.
+    pub(super) unmeasured: Vec<(String, String)>,
+    /// Whether a mount that is in neither list is really gone.
+    pub(super) has_all_mounts: bool,
+    /// Processes that were killed for lack of memory since the previous sample.
+    pub(super) memory_kills: u64,
+}
+
+/// The usage of one resource.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Reading {
+    pub(super) resource: Resource,
+    pub(super) percent: f64,
+    /// The mount point, for space and inodes.
+    pub(super) mount: Option<String>,
+    /// Whether that is another mount than that of the data directory.
+    pub(super) is_further_mount: bool,
+    /// Identifies the measured object, if all nodes on this host measure the same.
+    pub(super) observed: Option<String>,
+    /// The programs that use most of it, if it is scarce: `postgres 2.1 GiB`.
+    pub(super) programs: Vec<String>,
 }
 
 /// A total and how much of it is used, in bytes.
@@ -66,27 +92,6 @@ impl Sample {
     pub(super) fn disk_usage(&self) -> Option<f64> {
         self.disk.map(Size::percent)
     }
-
-    /// Usage in percent, for comparison with the thresholds. No threshold for the load would fit every host.
-    pub(super) fn usage(&self) -> ResourceSample {
-        ResourceSample {
-            cpu: self.cpu_usage,
-            memory: self.memory_usage(),
-            disk: self.disk_usage(),
-            cpu_pressure: self.cpu_pressure,
-            delay: self.delay,
-        }
-    }
-
-    /// Identifies the measured object, if all nodes on this host measure the same.
-    pub(super) fn observed(&self, resource: Resource) -> Option<&str> {
-        let [cpu, memory, disk] = &self.observed;
-        match resource {
-            Resource::Cpu => cpu.as_deref(),
-            Resource::Memory => memory.as_deref(),
-            Resource::Disk => disk.as_deref(),
-        }
-    }
 }
 
 /// Samples the host repeatedly.
@@ -97,13 +102,18 @@ pub(super) struct Sampler {
     cgroups: Cgroups,
     /// The container's CPU time at the previous sample.
     last_cpu: Option<(CpuShare, Instant)>,
-    directory: PathBuf,
+    file_systems: FileSystems,
+    programs: Programs,
+    /// The usage of the processors and of the memory above which the programs are read.
+    scarce_above: [f64; 2],
+    /// The kernel's count at the previous sample.
+    memory_kills: Option<u64>,
     host: Option<String>,
 }
 
 impl Sampler {
-    /// Samples the file system that contains `directory`. CPU usage is measured from now on.
-    pub(super) fn new(directory: &Path) -> Self {
+    /// `directory` is the data directory. CPU usage is measured from now on.
+    pub(super) fn new(directory: &Path, settings: &IntegrationSettings) -> Self {
         let mut system = System::new().ok();
         if let Some(system) = &mut system {
             system.refresh_cpu_usage();
@@ -113,14 +123,21 @@ impl Sampler {
             system,
             last_cpu: cgroups.cpu().map(|cpu| (cpu, Instant::now())),
             cgroups,
-            directory: directory.to_owned(),
+            file_systems: FileSystems::new(directory, settings),
+            programs: Programs::default(),
+            scarce_above: [Resource::Cpu, Resource::Memory].map(|resource| {
+                let limits = settings.limits_of(resource.name(), None);
+                if limits.enabled { limits.warning } else { f64::INFINITY }
+            }),
+            memory_kills: None,
             host: boot_id(),
         }
     }
 
-    /// Takes a sample. Blocks while the operating system responds.
-    pub(super) fn sample(&mut self) -> Sample {
+    /// Takes a sample. Blocks while the operating system responds. `alerted` has the mounts with an open alert.
+    pub(super) fn sample(&mut self, alerted: &BTreeSet<String>) -> Sample {
         let started = Instant::now();
+        let mounts = Mount::all(&std::fs::read(MOUNTS).unwrap_or_default());
         let system = self.system.as_mut();
         let measured = system.map(|system| {
             system.refresh_cpu_usage();
@@ -132,29 +149,89 @@ impl Sampler {
         let (cpu_usage, memory, host_cpus) = measured.unwrap_or_default();
         let container_cpu = self.container_cpu_usage(host_cpus);
         let is_smaller = |limit: &Size| memory.is_none_or(|host| limit.total < host.total);
-        let container_memory = self.cgroups.memory().filter(is_smaller);
+        let of_lxc = memory.filter(|_| has_own_meminfo(&mounts));
+        let container_memory = self.cgroups.memory().filter(is_smaller).or(of_lxc);
+        let of_host = || {
+            Some(without_zfs_cache(
+                memory?,
+                &read_to_string(ZFS_CACHE).unwrap_or_default(),
+            ))
+        };
         let load = System::load_average().ok().map(|load| load.one);
-        let of_host = |what: String| Some(format!("{what} of {}", self.host.as_ref()?));
-        let device = existing(&self.directory).and_then(|folder| Some(folder.metadata().ok()?.dev()));
-        let observed = [
-            of_host("cpu".to_owned()).filter(|_| container_cpu.is_none()),
-            of_host("memory".to_owned()).filter(|_| container_memory.is_none()),
-            device.and_then(|device| of_host(format!("disk {device}"))),
-        ];
-        Sample {
+        let mut sample = Sample {
             cpu_pressure: match container_cpu {
                 Some(_) => self.cgroups.cpu_pressure(),
                 None => read_to_string(CPU_PRESSURE).ok(),
             }
             .and_then(|text| pressure(&text)),
-            delay: None,
-            observed,
             cpu_usage: container_cpu.or(cpu_usage).map(round_to_hundredths),
-            memory: container_memory.or(memory),
-            disk: disk(&self.directory),
+            memory: container_memory.or_else(of_host),
             load_avg: load.filter(|load| load.is_finite()),
-            took_ms: started.elapsed().as_millis() as u64,
+            has_all_mounts: !mounts.is_empty(),
+            memory_kills: self.new_memory_kills(container_memory.is_some()),
+            ..Sample::default()
+        };
+        self.add_cpu_and_memory(&mut sample, [container_cpu.is_some(), container_memory.is_some()]);
+        for file_system in self.file_systems.measure(&mounts, alerted) {
+            self.add_file_system(&mut sample, file_system);
         }
+        sample.took_ms = started.elapsed().as_millis() as u64;
+        sample
+    }
+
+    fn add_cpu_and_memory(&mut self, sample: &mut Sample, is_of_container: [bool; 2]) {
+        let usage = [
+            (Resource::Cpu, sample.cpu_usage),
+            (Resource::Memory, sample.memory_usage()),
+        ];
+        for (index, (resource, percent)) in usage.into_iter().enumerate() {
+            let Some(percent) = percent else { continue };
+            let programs = match resource {
+                _ if percent <= self.scarce_above[index] => Vec::new(),
+                Resource::Cpu => self.programs.busiest(Instant::now()),
+                _ => self.programs.largest(),
+            };
+            sample.readings.push(Reading {
+                resource,
+                percent,
+                mount: None,
+                is_further_mount: false,
+                observed: self.of_host(resource.name()).filter(|_| !is_of_container[index]),
+                programs,
+            });
+        }
+    }
+
+    fn add_file_system(&self, sample: &mut Sample, FileSystem { name, has_data, usage }: FileSystem) {
+        let usage = match usage {
+            Ok(usage) => usage,
+            Err(err) => return sample.unmeasured.push((name, err.to_string())),
+        };
+        if has_data {
+            sample.disk = usage.space_with_reserve;
+        }
+        for (resource, size) in [(Resource::Disk, usage.space), (Resource::Inodes, usage.inodes)] {
+            sample.readings.extend(size.map(|size| Reading {
+                resource,
+                percent: size.percent(),
+                mount: Some(name.clone()),
+                is_further_mount: !has_data,
+                observed: self.of_host(&format!("{resource} {}", usage.device)),
+                programs: Vec::new(),
+            }));
+        }
+    }
+
+    fn of_host(&self, what: &str) -> Option<String> {
+        Some(format!("{what} of {}", self.host.as_ref()?))
+    }
+
+    fn new_memory_kills(&mut self, is_in_container: bool) -> u64 {
+        let of_host = || field(Path::new("/proc/vmstat"), "oom_kill").filter(|_| !is_in_container);
+        let count = self.cgroups.memory_kills().or_else(of_host);
+        count.map_or(0, |count| {
+            count.saturating_sub(self.memory_kills.replace(count).unwrap_or(count))
+        })
     }
 
     fn container_cpu_usage(&mut self, host_cpus: usize) -> Option<f64> {
@@ -190,17 +267,22 @@ fn pressure(text: &str) -> Option<f64> {
     fields.find_map(|field| field.strip_prefix("avg300="))?.parse().ok()
 }
 
-/// The directory, or its nearest existing parent.
-fn existing(directory: &Path) -> Option<&Path> {
-    directory.ancestors().find(|folder| folder.exists())
+/// Whether `/proc/meminfo` describes a container, as under LXC.
+fn has_own_meminfo(mounts: &[Mount]) -> bool {
+    mounts
+        .iter()
+        .any(|mount| mount.point == Path::new("/proc/meminfo") && mount.kind != "proc")
 }
 
-/// The file system of the directory.
-fn disk(directory: &Path) -> Option<Size> {
-    let stats = rustix::fs::statvfs(existing(directory)?).ok()?;
-    // Blocks reserved for root count as used.
-    let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
-    Size::new(bytes(stats.f_blocks), bytes(stats.f_bavail))
+/// Linux counts the cache of ZFS as used, although ZFS shrinks it on demand, down to `c_min`.
+fn without_zfs_cache(memory: Size, statistics: &str) -> Size {
+    let [size, least] = ["size", "c_min"].map(|name| field_in(statistics, name).unwrap_or_default());
+    // A cache that is larger than all used memory belongs to an outer host.
+    let used = memory
+        .used
+        .checked_sub(size.saturating_sub(least))
+        .unwrap_or(memory.used);
+    Size { used, ..memory }
 }
 
 fn round_to_hundredths(number: f64) -> f64 {
@@ -213,26 +295,44 @@ mod tests {
 
     use super::*;
 
+    fn sample(directory: &str) -> Sample {
+        Sampler::new(Path::new(directory), &IntegrationSettings::default()).sample(&BTreeSet::new())
+    }
+
     #[test]
     fn usage_of_this_host_is_in_percent() {
-        let sample = Sampler::new(Path::new("/nonexistent/folder")).sample();
-        let usage = sample.usage();
-        for percent in [usage.cpu, usage.memory, usage.disk] {
-            assert!((0.0..=100.0).contains(&percent.unwrap()), "{usage:?}");
+        let sample = sample("/nonexistent/folder");
+        for percent in [sample.cpu_usage, sample.memory_usage(), sample.disk_usage()] {
+            assert!((0.0..=100.0).contains(&percent.unwrap()), "{sample:?}");
         }
         assert!(sample.load_avg.is_some());
     }
 
     #[test]
     fn nodes_on_one_host_observe_the_same() {
-        let observed = |resource| {
-            let sample = Sampler::new(Path::new("/")).sample();
-            sample.observed(resource).map(str::to_owned)
+        let observed = || Vec::from_iter(sample("/").readings.into_iter().filter_map(|reading| reading.observed));
+        assert_eq!(observed(), observed());
+        assert!(observed().iter().any(|observed| observed.starts_with("disk ")));
+    }
+
+    #[test]
+    fn the_cache_of_zfs_is_free_memory_down_to_its_minimum() {
+        let statistics = "name    type data\nc       4    700\nc_min   4    50\nsize    4    650\nl2_size 4    9\n";
+        let used = |used, statistics| without_zfs_cache(Size { total: 800, used }, statistics).used;
+        assert_eq!(
+            [used(750, statistics), used(750, ""), used(300, statistics)],
+            [150, 750, 300]
+        );
+    }
+
+    #[test]
+    fn only_a_replaced_meminfo_is_that_of_a_container() {
+        let has_own = |kind| {
+            has_own_meminfo(&Mount::all(
+                format!("2 1 0:6 /meminfo /proc/meminfo ro - {kind} x rw").as_bytes(),
+            ))
         };
-        for resource in Resource::ALL {
-            assert_eq!(observed(resource), observed(resource));
-        }
-        assert!(observed(Resource::Disk).unwrap().starts_with("disk "));
+        assert!(has_own("fuse.lxcfs") && !has_own("proc"));
     }
 
     #[test]

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use bellwether_access::rate_limiter::RateLimiter;
 
 use super::MAX_RULES;
-use super::wildcard::Wildcard;
 use crate::rules::log_level::LogLevel;
 use crate::rules::log_record::LogRecord;
+use crate::rules::wildcard::Wildcard;
 
 /// Maximum length of a rule's id in bytes. Generated ids have 23.
 pub const MAX_RULE_ID_BYTES: usize = 128;

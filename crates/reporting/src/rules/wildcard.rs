@@ -1,4 +1,4 @@
-//! Patterns with `*`, searched for in messages.
+//! Patterns with `*`, searched for in texts.
 
 /// The parts of a pattern between its `*`, which must occur one after another. The search takes time proportional to
 /// the length of the text.

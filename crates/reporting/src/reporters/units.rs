@@ -1,0 +1,215 @@
+//! Reports the units of systemd that have failed or keep restarting.
+//!
+//! systemd lists failed units cheaply, but takes a millisecond for the details of each unit. So only the units that are in trouble,
+//! or were started since the previous look, are asked about.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use bellwether_config::IntegrationSettings;
+use bellwether_problems::{Kind, Problem};
+use serde_json::{Value, json};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::reporters::ReportersPart;
+use crate::rules::units::{UnitState, UnitTrouble, UnitWatch, is_meant};
+
+/// Units of a host with an alert of their own. Further units share one alert, whose unit is [`FURTHER`].
+const MAX_ALERTS: usize = 20;
+const FURTHER: &str = "*";
+/// Units in one command line.
+const UNITS_AT_ONCE: usize = 256;
+const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+/// Looks that must fail in a row before that is a problem. systemd does not answer during its own upgrade.
+const FAILED_LOOKS: u32 = 3;
+/// Exists on a host that systemd has booted (sd_booted(3)).
+const BOOTED: &str = "/run/systemd/system";
+/// Has a link `invocation:UNIT` for each running unit, whose target changes with each start.
+const INVOCATIONS: &str = "/run/systemd/units";
+/// The shipper of the journal has a problem of its own.
+const SHIPPER: &str = "bellwether-journal.service";
+
+/// Looks at every interval. Ends on a host without systemd.
+pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
+    let keeper = node.keeper();
+    let mut ticks = node.interval(Duration::from_secs(1));
+    while !keeper.is_ready() {
+        ticks.tick().await;
+    }
+    let (mut watch, mut started, mut failures) = (recalled(&node), invocations(), 0);
+    let mut ticks = node.interval(settings.health_interval.max(Duration::from_secs(1)));
+    loop {
+        ticks.tick().await;
+        node.integration.until_enabled().await;
+        match look(&node, &mut watch, &mut started).await {
+            Ok(()) => {
+                failures = 0;
+                keeper.end(unwatched(&node, "sees its units again"));
+                keeper.report(Kind::UnitFailing, problems(&node, &watch), |_| true);
+            }
+            Err(_) if !Path::new(BOOTED).exists() => return,
+            Err(reason) => {
+                failures += 1;
+                if failures >= FAILED_LOOKS {
+                    keeper.hold(unwatched(
+                        &node,
+                        &format!("cannot ask systemd for failed units: {reason}"),
+                    ));
+                }
+            }
+        }
+    }
+}
+
+/// The problem that the node cannot see its units, or its end. The `words` follow the name of the node.
+pub(super) fn unwatched(node: &ReportersPart, words: &str) -> Problem {
+    let own = node.id();
+    Problem::new(Kind::HostUnwatched, format!("{own}:units"), format!("{own} {words}"))
+        .context(json!({"part": "units", "node": own}))
+}
+
+/// A watch with the troubles that the node's open alerts name.
+fn recalled(node: &ReportersPart) -> UnitWatch {
+    let mut watch = UnitWatch::default();
+    for alert in node.keeper().offered(Kind::UnitFailing) {
+        let seconds = alert
+            .context
+            .get("steady_after_s")
+            .and_then(Value::as_u64)
+            .and_then(|seconds| u16::try_from(seconds).ok());
+        let trouble = seconds.map_or(UnitTrouble::Failed, |seconds| {
+            UnitTrouble::Restarting(Duration::from_secs(seconds.into()))
+        });
+        if let Some(unit) = alert.text("unit").filter(|unit| *unit != FURTHER) {
+            watch.recall(unit, trouble);
+        }
+    }
+    watch
+}
+
+async fn look(
+    node: &ReportersPart,
+    watch: &mut UnitWatch,
+    started: &mut BTreeMap<String, PathBuf>,
+) -> Result<(), String> {
+    let is_wanted = |unit: &str| {
+        let settings = node.integration.settings.borrow();
+        let mut excepted = settings.except_units.iter().chain(&settings.checked_units);
+        unit != SHIPPER && !excepted.any(|pattern| is_meant(pattern, unit))
+    };
+    let listed = systemctl([
+        "list-units",
+        "--all",
+        "--full",
+        "--plain",
+        "--no-legend",
+        "--state=failed,auto-restart",
+    ])
+    .await?;
+    let before = std::mem::replace(started, invocations());
+    let new = started
+        .iter()
+        .filter(|(unit, id)| before.get(*unit) != Some(id))
+        .map(|(unit, _)| unit.as_str());
+    let mut asked = BTreeSet::from_iter(new.chain(watch.troubles().map(|(unit, _)| unit)).map(str::to_owned));
+    for line in listed.lines() {
+        match Vec::from_iter(line.trim_start_matches(['●', '*']).split_whitespace())[..] {
+            [unit, _, "failed", ..] => {
+                watch.on_state(unit, UnitState::Failed, None, node.uptime());
+                asked.remove(unit);
+            }
+            [unit, _, "activating", ..] => _ = asked.insert(unit.to_owned()),
+            _ => {}
+        }
+    }
+    let asked = Vec::from_iter(asked.iter().map(String::as_str).filter(|unit| is_wanted(unit)));
+    for units in asked.chunks(UNITS_AT_ONCE) {
+        let shown = systemctl([&["show", "--property=Id,ActiveState,NRestarts,Job", "--"], units].concat()).await?;
+        for (unit, state, restarts) in shown.split("\n\n").filter_map(state_in) {
+            watch.on_state(unit, state, restarts, node.uptime());
+        }
+    }
+    watch.retain(is_wanted, node.uptime());
+    Ok(())
+}
+
+/// Reads the name, the state and the restarts of a unit from its lines of `systemctl show`.
+fn state_in(shown: &str) -> Option<(&str, UnitState, Option<u32>)> {
+    let value = |name: &str| shown.lines().find_map(|line| line.strip_prefix(name));
+    let state = match value("ActiveState=")? {
+        "failed" => UnitState::Failed,
+        "active" | "reloading" => UnitState::Running,
+        // With a job, it waits for its start, as during a boot.
+        "inactive" if value("Job=").is_none_or(str::is_empty) => UnitState::Stopped,
+        _ => UnitState::Changing,
+    };
+    Some((
+        value("Id=")?,
+        state,
+        value("NRestarts=").and_then(|count| count.parse().ok()),
+    ))
+}
+
+/// The id of the present start of each running service. The folder is in memory, so this does not block.
+fn invocations() -> BTreeMap<String, PathBuf> {
+    let links = std::fs::read_dir(INVOCATIONS).into_iter().flatten().flatten();
+    let started = links.filter_map(|link| {
+        let name = link.file_name();
+        let unit = name
+            .to_str()?
+            .strip_prefix("invocation:")
+            .filter(|unit| unit.ends_with(".service"))?;
+        Some((unit.to_owned(), link.path().read_link().ok()?))
+    });
+    started.collect()
+}
+
+async fn systemctl(arguments: impl IntoIterator<Item = &str>) -> Result<String, String> {
+    let mut command = Command::new("systemctl");
+    // The environment of the node may have its secret, and settings that change the output.
+    command
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
+    match timeout(ANSWER_WITHIN, command.output()).await {
+        Ok(Ok(output)) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        Ok(Ok(output)) => Err(String::from_utf8_lossy(&output.stderr)
+            .lines()
+            .next()
+            .unwrap_or("systemctl has failed")
+            .to_owned()),
+        Ok(Err(err)) => Err(format!("systemctl: {err}")),
+        Err(_) => Err("it does not answer".to_owned()),
+    }
+}
+
+fn problems(node: &ReportersPart, watch: &UnitWatch) -> Vec<Problem> {
+    let (own, open) = (node.id(), node.keeper().subjects(Kind::UnitFailing));
+    let problem = |unit: &str, words: String| {
+        Problem::new(Kind::UnitFailing, format!("{own}:{unit}"), words).context(json!({"unit": unit, "node": own}))
+    };
+    let mut problems = Vec::from_iter(watch.troubles().map(|(unit, trouble)| {
+        // The backslash is the only character of a unit's name that means something to a shell.
+        let advice = format!("To do: read `journalctl -e -u {}` on {own}", unit.replace('\\', "\\\\"));
+        match trouble {
+            UnitTrouble::Failed => problem(unit, format!("{unit} has failed on {own}. {advice}")),
+            UnitTrouble::Restarting(steady_after) => {
+                problem(unit, format!("{unit} keeps restarting on {own}. {advice}"))
+                    .context(json!({"steady_after_s": steady_after.as_secs()}))
+            }
+        }
+    }));
+    if problems.len() > MAX_ALERTS {
+        // An open alert must not end to make room.
+        problems.sort_by_key(|problem| !open.contains(&problem.subject));
+        problems.truncate(MAX_ALERTS);
+        problems.push(problem(
+            FURTHER,
+            format!("more than {MAX_ALERTS} units are failing on {own}"),
+        ));
+    }
+    problems
+}
