@@ -9,6 +9,7 @@ use bellwether_message::ZoneName;
 
 use super::checks::{NAME_RULE, is_name};
 use super::definition::Definition;
+use super::endpoint::{Url, UrlError};
 use super::endpoints::endpoint_key;
 use super::error::ConfigError;
 use super::instance::{INSTANCE, instance_key};
@@ -44,6 +45,7 @@ impl Config {
         self.check_checks()?;
         self.networks_of_endpoints()?;
         self.check_proxy()?;
+        self.check_heartbeat()?;
         self.check_cluster()?;
         self.check_zone()?;
         self.check_domain()?;
@@ -211,6 +213,17 @@ impl Config {
                 setting: self.origins.setting("proxy.url"),
                 problem: err.to_string(),
             })
+    }
+
+    fn check_heartbeat(&self) -> Result<(), ConfigError> {
+        let text = self.integration.heartbeat_url.expose();
+        let problem = match text.parse::<Url>().err().filter(|_| !text.is_empty()) {
+            None => return Ok(()),
+            Some(UrlError::Credentials) => "the URL must not have a user or password before `@`".to_owned(),
+            Some(err) => err.to_string(),
+        };
+        let setting = self.origins.setting("alerting.heartbeat_url");
+        Err(ConfigError::Invalid { setting, problem })
     }
 
     fn check_cluster(&self) -> Result<(), ConfigError> {

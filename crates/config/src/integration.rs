@@ -16,7 +16,7 @@ use self::resources::ResourceLayer;
 pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
 use super::definition::{Bounds, Definition, tables, within};
-use crate::endpoint::ProxySettings;
+use crate::endpoint::{ProxySettings, Secret};
 use crate::thresholds::ThresholdRule;
 
 /// Range of the reporting intervals: a shorter one costs without a benefit, a longer one reports too late.
@@ -138,6 +138,14 @@ tables! {
         /// 0: no such alerts.
         service_after_ms = 30000 => alerting.service_after { range: within(0, DAY_MS, "milliseconds"), };
 
+        /// Milliseconds for which the alert about a lost member must have been open before on-call services get it, 0 to
+        /// 3600000 (an hour). Shorter losses add up within two minutes, or within twice this time if that is longer.
+        page_lost_after_ms = 15000 => alerting.page_lost_after { range: within(0, 3_600_000, "milliseconds"), };
+
+        /// A URL, as of Healthchecks or Uptime Kuma, that this node calls each minute while paging works. Only nodes with
+        /// an on-call service call it. Empty: none.
+        heartbeat_url = "" => heartbeat_url {};
+
         /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1000000.
         failed_publications = 10 => alerting.failed_publications { range: within(1, RATE_MAX, "publications"), };
 
@@ -226,6 +234,8 @@ pub struct IntegrationSettings {
     pub routes: BTreeMap<String, Selector>,
     /// The proxy for webhooks and on-call services. Default none.
     pub proxy: ProxySettings,
+    /// The URL that a node with an on-call service calls each minute while paging works. Default empty: none.
+    pub heartbeat_url: Secret,
 }
 
 impl Default for IntegrationSettings {
@@ -254,6 +264,7 @@ impl Default for IntegrationSettings {
             tags: BTreeMap::new(),
             routes: BTreeMap::new(),
             proxy: ProxySettings::default(),
+            heartbeat_url: Secret::new(""),
         }
     }
 }
@@ -276,6 +287,9 @@ pub struct Alerting {
     /// How long a service may be unhealthy or silent before an alert is raised; at most 24 h. Zero: no such alerts. Default
     /// 30 s.
     pub service_after: Duration,
+    /// How long the alert about a lost member must have been open, in all, before on-call services get it; at most 1 h.
+    /// Default 15 s.
+    pub page_lost_after: Duration,
     /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1,000,000. Default
     /// 10.
     pub failed_publications: NonZeroU32,
@@ -296,6 +310,7 @@ impl Default for Alerting {
                 escalate_after: Duration::from_secs(15 * 60),
                 absent_after: Duration::from_secs(60),
                 service_after: Duration::from_secs(30),
+                page_lost_after: Duration::from_secs(15),
                 failed_publications: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_factor: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_floor: 1_000,

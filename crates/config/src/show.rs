@@ -48,6 +48,9 @@ impl Config {
         if let Some((_login, address)) = self.integration.proxy.url.expose().rsplit_once('@') {
             integration.proxy.url = Secret::new(&format!("http://…@{address}"));
         }
+        if let Ok(url) = self.integration.heartbeat_url.expose().parse::<crate::endpoint::Url>() {
+            integration.heartbeat_url = Secret::new(&format!("{}/…", url.origin()));
+        }
         for table in tables() {
             lines.push(&format!("\n[{table}]"));
             let of_table = INTEGRATION.iter().filter(|definition| definition.table() == table);

@@ -17,7 +17,8 @@ fn every_setting_is_read_from_a_file_and_the_environment() {
             Value::Flag(on) => ((!on).to_string(), Value::Flag(!on)),
             Value::Number(number) => ((number + 1).to_string(), Value::Number(number + 1)),
             Value::Decimal(number) => ((number + 1.5).to_string(), Value::Decimal(number + 1.5)),
-            // The test of the proxy reads these.
+            // The tests of the proxy and of the heartbeat read these.
+            Value::Text(_) if definition.key == "alerting.heartbeat_url" => continue,
             Value::Text(_) | Value::Texts(_) if definition.table() == "proxy" => continue,
             Value::Texts(_) => ("shop".to_owned(), Value::Texts(vec!["shop".to_owned()])),
             other => panic!("{other:?}"),
@@ -149,4 +150,31 @@ fn the_proxy_is_read_from_a_file_and_the_environment_and_its_password_is_never_s
         shown.contains("@proxy.test:3128") && !shown.contains("hunter2"),
         "{shown}"
     );
+}
+
+#[test]
+fn the_heartbeat_url_is_read_from_a_file_and_the_environment_and_its_path_is_never_shown() {
+    let url = "https://kuma.test/api/push/hunter2?status=up&msg=OK&ping=";
+    let with = |url: &str| format!("[alerting]\nheartbeat_url = '{url}'");
+    let variables = environment(&[("BELLWETHER_ALERTING_HEARTBEAT_URL", url)]).unwrap();
+    for config in [resolve(&with(url)).unwrap(), Config::resolve(variables).unwrap()] {
+        assert_eq!(config.integration.heartbeat_url.expose(), url);
+        let shown = format!("{} {config:?}", config.to_toml());
+        assert!(
+            shown.contains("https://kuma.test/") && !shown.contains("hunter2"),
+            "{shown}"
+        );
+    }
+    for url in [
+        "kuma.test/hunter2",
+        "https://ann:hunter2@kuma.test",
+        "https://kuma.test/hunter2 x",
+    ] {
+        let refused = resolve(&with(url)).unwrap_err().to_string();
+        assert!(
+            refused.starts_with("bellwether.toml:2: `alerting.heartbeat_url`"),
+            "{refused}"
+        );
+        assert!(!refused.contains("hunter2"), "{refused}");
+    }
 }
