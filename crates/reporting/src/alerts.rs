@@ -295,6 +295,36 @@ impl Alerts {
         self.state().book.lock().with_prefix(prefix)
     }
 
+    /// The alerts that nodes have raised themselves, and that are not over: the key and the severity of each, and the key of
+    /// the alert that pages in its place.
+    #[doc(hidden)]
+    pub fn of_nodes(&self) -> Vec<(String, Severity, Option<String>)> {
+        let read = |alert: Ongoing<'_>| {
+            let cause = alert.context.get(PAGED_AS).and_then(|key| key.as_str());
+            alert
+                .kind()
+                .map(|_| (alert.key.to_owned(), alert.severity, cause.map(str::to_owned)))
+        };
+        let kinds = Kind::ALL.into_iter();
+        kinds.flat_map(|kind| self.state().of_type(kind.name(), read)).collect()
+    }
+
+    /// Whether this key is among the alerts [of nodes](Self::of_nodes).
+    #[doc(hidden)]
+    pub fn is_of_node(&self, key: &str) -> bool {
+        self.state()
+            .book
+            .lock()
+            .ongoing_of(key)
+            .any(|alert| alert.kind().is_some())
+    }
+
+    /// The time by the clocks of most nodes.
+    #[doc(hidden)]
+    pub fn mesh_time(&self) -> bellwether_message::Timestamp {
+        self.node.mesh_time()
+    }
+
     /// Whether this node has read the alerts that the nodes still keep. Before that, and while the integration has
     /// never been enabled, alerts may be missing.
     pub fn is_up_to_date(&self) -> bool {

@@ -155,6 +155,18 @@ impl Integration {
         self.state().settings.borrow().proxy.clone()
     }
 
+    /// The heartbeat URL in the present configuration.
+    #[doc(hidden)]
+    pub fn heartbeat_url(&self) -> Option<bellwether_config::endpoint::Url> {
+        self.state().settings.borrow().heartbeat_url.expose().parse().ok()
+    }
+
+    /// How long the page about a lost member waits in the present configuration.
+    #[doc(hidden)]
+    pub fn page_lost_after(&self) -> std::time::Duration {
+        self.state().settings.borrow().alerting.page_lost_after
+    }
+
     /// Status, intervals and totals of the integration.
     pub fn status(&self) -> IntegrationStatus {
         IntegrationStatus {

@@ -2,10 +2,11 @@
 //! cut.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{NodeId, Timestamp};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::context::Context;
 use crate::rules::lateness::{Lateness, PERIOD};
@@ -43,6 +44,15 @@ impl Context {
     pub(crate) fn mesh_time(&self) -> Timestamp {
         let ahead_ms = self.standing.clock_ahead_ms.lock().unwrap_or(0);
         Timestamp::from_millis(self.now().as_millis().saturating_sub(ahead_ms))
+    }
+
+    /// Waits for the first join. A lasting node waits only until it has run for `uptime`: the other hosts may never return.
+    pub(crate) async fn joined_or_up_for(&self, uptime: Duration) {
+        match self.mesh() {
+            Some(mesh) if mesh.is_ephemeral(self.id()) => mesh.joined().await,
+            Some(mesh) => _ = timeout(uptime.saturating_sub(self.uptime()), mesh.joined()).await,
+            None => {}
+        }
     }
 
     /// Whether this node is served so late that it raises nothing about peers and links.

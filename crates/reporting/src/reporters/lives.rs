@@ -16,6 +16,8 @@ use crate::rules::budget::Budget;
 const PERIOD: Duration = Duration::from_secs(1);
 /// A node that has just started gives members that stopped before it this long, because the whole mesh may be starting.
 pub(super) const OTHERS_START_WITHIN: Duration = Duration::from_secs(600);
+/// A lasting node that has not joined within this time goes by what it remembers.
+const JOINED_WITHIN: Duration = Duration::from_secs(30);
 /// An ephemeral member is remembered for this long after it has gone, since its last alerts may still be on their way.
 const KEEP_EPHEMERAL: Duration = Duration::from_secs(60);
 /// Alerts that are searched for those about forgotten members: 500 in a second.
@@ -26,7 +28,7 @@ const SEARCH_UNKNOWN_EVERY: Duration = Duration::from_secs(60);
 const CRASHES_COUNTED_WITHIN: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
-    mesh.joined().await;
+    node.joined_or_up_for(JOINED_WITHIN).await;
     let (mut ticks, mut checked, mut search_at) = (node.interval(PERIOD), None, OTHERS_START_WITHIN);
     let (mut searching, mut ephemeral, mut members) = (SEARCHING, Ephemeral::default(), mesh.watch_zone_members());
     members.mark_changed();
@@ -159,7 +161,9 @@ async fn forget_retired(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]
 fn end_alerts_of_unknown(node: &ReportersPart, mesh: &Mesh) {
     let lives = mesh.lives();
     let first = lives.iter().find(|member| member.life.runs() && !member.is_ephemeral);
-    let sees_all = !node.standing.is_smaller_side() && mesh.other_zones().iter().all(|zone| zone.state == "up");
+    let sees_all = mesh.has_joined()
+        && !node.standing.is_smaller_side()
+        && mesh.other_zones().iter().all(|zone| zone.state == "up");
     if first.is_none_or(|first| first.node != *node.id()) || !sees_all || !node.keeper().is_ready() {
         return;
     }

@@ -32,6 +32,7 @@ use crate::alerts::{Audience, Keeper, NODE_RECOVERED};
 use crate::context::ticks::if_any;
 use crate::integration::Integration;
 use crate::reporters::ReportersPart;
+use crate::reporters::lives::OTHERS_START_WITHIN;
 use crate::rules::cluster_watch::{self, Announcement, Change, ClusterWatch, Effect, Liveness, ObservedMember};
 use crate::rules::losses::{Losses, Missed, Unreported};
 use crate::rules::stale_failures::{Failure, Seen, StaleFailures};
@@ -58,8 +59,8 @@ pub(super) async fn run(node: ReportersPart) {
 
 /// Waits until this node has found the others. The first join takes some seconds at most, and when a large mesh starts
 /// all at once, most links are still missing then. Without this wait, each node would report every node that follows.
-async fn found_all(mesh: &Mesh) {
-    mesh.joined().await;
+async fn found_all(node: &ReportersPart, mesh: &Mesh) {
+    node.joined_or_up_for(OTHERS_START_WITHIN).await;
     let joined_at = Instant::now();
     let mut members = mesh.watch_zone_members();
     while mesh.has_unlinked_nodes() && joined_at.elapsed() < FOUND_WITHIN {
@@ -168,7 +169,7 @@ impl Reporter {
         let mut members = mesh.watch_zone_members();
         members.mark_changed();
         let mut seen: Vec<ObservedMember> = Vec::new();
-        let mut found_all = pin!(found_all(mesh));
+        let mut found_all = pin!(found_all(node, mesh));
         let mut has_found_all = false;
         // Members that were up since the first join. Members that fail before all are found are reported then.
         let mut were_up: BTreeSet<(NodeId, Epoch)> = BTreeSet::new();

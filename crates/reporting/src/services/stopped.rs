@@ -26,7 +26,7 @@ const MAX_LISTED: usize = 4;
 
 pub(super) async fn run(node: &ServicesPart) {
     let Some(mesh) = node.mesh() else { return };
-    mesh.joined().await;
+    node.joined_or_up_for(KIND.row().delay).await;
     let (mut ticks, keeper) = (node.interval(PERIOD), node.keeper());
     let (mut asked_about, mut ask_at) = (Vec::new(), Duration::ZERO);
     loop {
