@@ -192,6 +192,8 @@ planted! {
     AcknowledgedLossIsWell,
     /// A host that goes ends the alerts that programs have raised through it.
     HostEndsForeignAlerts,
+    /// A node sends nothing to on-call services until it has joined its mesh.
+    PagesWaitForJoin,
 }
 
 impl Planted {
@@ -241,10 +243,11 @@ impl Planted {
     ];
 
     /// The bugs that take silence for good news, which the simulation of hours must find.
-    pub const PROBLEMS: [Self; 3] = [
+    pub const PROBLEMS: [Self; 4] = [
         Self::AcknowledgedAlertEnds,
         Self::AcknowledgedLossIsWell,
         Self::HostEndsForeignAlerts,
+        Self::PagesWaitForJoin,
     ];
 
     /// The bugs of work groups.

@@ -13,8 +13,8 @@ use bellwether_lock::Mutex;
 use bellwether_transport::TlsClient;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::Request;
-use hyper::header::{HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION, RETRY_AFTER, USER_AGENT};
+use hyper::header::{DATE, HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION, RETRY_AFTER, USER_AGENT};
+use hyper::{Method, Request};
 use tokio::time::{Instant, timeout};
 
 use self::connecting::{CONNECT_TIMEOUT, Connected, Connector};
@@ -49,6 +49,7 @@ pub(crate) struct Transport {
 #[derive(Debug)]
 pub(crate) struct Client {
     connector: Connector,
+    method: Method,
     /// Connections without a request, each with the time of its last response.
     idle: Mutex<Vec<(Connected, Instant)>>,
 }
@@ -58,6 +59,8 @@ pub(crate) struct Client {
 pub(crate) struct HttpAnswer {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
+    /// The time by the clock of the endpoint, to the second.
+    pub(crate) date: Option<Timestamp>,
     /// The beginning of the body.
     text: String,
 }
@@ -66,6 +69,7 @@ impl Client {
     pub(crate) fn new(transport: Arc<Transport>, url: Url, reach: Reach) -> Self {
         Self {
             connector: Connector::new(transport, url, reach),
+            method: Method::POST,
             idle: Mutex::default(),
         }
     }
@@ -73,6 +77,12 @@ impl Client {
     /// Whether a connection can be opened. No request is sent.
     pub(crate) async fn can_connect(&self) -> bool {
         matches!(timeout(REQUEST_TIMEOUT, self.connector.connect()).await, Ok(Ok(_)))
+    }
+
+    /// Sends a single `GET`, and waits for the answer.
+    pub(crate) async fn get(mut self) -> Result<HttpAnswer, PostError> {
+        self.method = Method::GET;
+        self.post(|| Ok((HeaderMap::new(), Bytes::new()))).await
     }
 
     /// Sends a request, and waits for the answer. `request` makes the headers and the body, once there is a connection.
@@ -123,11 +133,10 @@ impl Client {
         if let (Some((proxy, _)), 403 | 407) = (&connection.forwarder, status) {
             return Err(PostError::Denied(status).at(proxy));
         }
-        let header = response
-            .headers()
-            .get(RETRY_AFTER)
-            .and_then(|value| value.to_str().ok());
-        let retry_after = header.and_then(|text| retry_after(text, self.connector.transport.node.timestamp()));
+        let [date, asked] = [DATE, RETRY_AFTER].map(|name| response.headers().get(name)?.to_str().ok());
+        let date = date.and_then(http_date);
+        let now = date.unwrap_or_else(|| self.connector.transport.node.timestamp());
+        let retry_after = asked.and_then(|text| retry_after(text, now));
         let body = Limited::new(response.into_body(), ANSWER_BYTES).collect();
         let body = match timeout(BODY_TIMEOUT, body).await {
             Ok(Ok(body)) => Some(body.to_bytes()),
@@ -139,6 +148,7 @@ impl Client {
         Ok(HttpAnswer {
             status,
             retry_after,
+            date,
             text: String::from_utf8_lossy(&body.unwrap_or_default()).into_owned(),
         })
     }
@@ -154,7 +164,11 @@ impl Client {
                 headers.insert(PROXY_AUTHORIZATION, HeaderValue::from_str(login.expose()).ok()?);
             }
         }
-        let mut request = Request::post(uri).body(Full::new(body.clone())).ok()?;
+        let mut request = Request::builder()
+            .method(self.method.clone())
+            .uri(uri)
+            .body(Full::new(body.clone()))
+            .ok()?;
         *request.headers_mut() = headers;
         Some(request)
     }
@@ -225,22 +239,26 @@ impl PostError {
     }
 }
 
-/// Reads the value of `Retry-After`: seconds, or a date such as `Wed, 21 Oct 2026 07:28:00 GMT`.
+/// Reads the value of `Retry-After`: seconds, or a date.
 fn retry_after(text: &str, now: Timestamp) -> Option<Duration> {
+    match text.trim().parse() {
+        Ok(seconds) => Some(Duration::from_secs(seconds)),
+        Err(_) => Some(http_date(text)?.since(now)),
+    }
+}
+
+/// Reads a date such as `Wed, 21 Oct 2026 07:28:00 GMT`.
+fn http_date(text: &str) -> Option<Timestamp> {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ];
 
-    if let Ok(seconds) = text.trim().parse() {
-        return Some(Duration::from_secs(seconds));
-    }
     let words: Vec<&str> = text.split_whitespace().collect();
     let [_, day, month, year, time, "GMT"] = words[..] else {
         return None;
     };
     let month = MONTHS.iter().position(|known| *known == month)? + 1;
-    let date: Timestamp = format!("{year}-{month:02}-{day}T{time}Z").parse().ok()?;
-    Some(date.since(now))
+    format!("{year}-{month:02}-{day}T{time}Z").parse().ok()
 }
 
 #[cfg(test)]
@@ -257,6 +275,7 @@ mod tests {
         let answer = HttpAnswer {
             status: 404,
             retry_after: None,
+            date: None,
             text: format!(" {before}{path}\n"),
         };
         assert_eq!(answer.excerpt(&endpoint.unwrap()), before + "…");

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 pub use self::changes::ChangeError;
 use crate::client::Transport;
 use crate::network::{HostNetwork, Network};
+use crate::on_call::Memory;
 use crate::received::ReceivedAlerts;
 use crate::rules::EndpointName;
 use crate::rules::address::Reach;
@@ -48,6 +49,7 @@ pub(crate) struct Inner {
     pub(crate) tasks: TaskTracker,
     /// The tasks that send to on-call services.
     pub(crate) on_call_tasks: TaskTracker,
+    pub(crate) memory: Arc<Memory>,
     /// All other tasks.
     services: TaskTracker,
     settings: Mutex<Settings>,
@@ -79,6 +81,7 @@ impl Endpoints {
             }),
             tasks: TaskTracker::new(),
             on_call_tasks: TaskTracker::new(),
+            memory: Arc::default(),
             services: TaskTracker::new(),
             settings: Mutex::default(),
             received: ReceivedAlerts::default(),
@@ -174,6 +177,11 @@ impl Inner {
         switch.is_none_or(|switch| switch.is_on(self.node.timestamp()))
     }
 
+    /// Whether this node is not ephemeral.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.node.mesh().is_none_or(|mesh| !mesh.is_ephemeral(self.node.id()))
+    }
+
     /// The endpoints that clients have defined.
     fn defined(&self) -> BTreeMap<EndpointName, Routed> {
         let all = self.shared.all::<Routed>(keys::DEFINITIONS).into_iter();
@@ -206,6 +214,7 @@ impl Inner {
                 true => BTreeSet::new(),
                 false => self.defined().into_keys().collect(),
             },
+            judges_pages: true,
             ..Served::default()
         }
     }
@@ -230,12 +239,13 @@ impl Inner {
         all
     }
 
-    /// Whether there is an alert about the endpoint, or an on-call service was sent one that is not over. They stay
-    /// until the endpoint is removed by a command.
-    fn has_open_alerts(&self, name: &EndpointName) -> bool {
+    /// Whether there is an alert about the endpoint, or it is an on-call service that is still expected, or was sent an
+    /// alert that is not over. These stay until the endpoint is removed by a command.
+    fn has_remains(&self, name: &EndpointName) -> bool {
         let health: Health = self.shared.get(&keys::health(name)).unwrap_or_default();
         let switch: Option<Switch> = self.shared.get(&keys::switch(name));
         health.is_reported
+            || self.shared.get::<IgnoredAny>(&keys::on_call(name)).is_some()
             || matches!(switch, Some(Switch::Disabled { .. }))
             || !self.shared.all::<Value>(&keys::incidents(name)).is_empty()
             || !self.shared.all::<Value>(&keys::all_remembered(name)).is_empty()
@@ -246,7 +256,7 @@ impl Inner {
         let is_known = self.is_configured(name)
             || self.defined().contains_key(name)
             || !webhook::groups_of(&self.node, name).is_empty()
-            || self.has_open_alerts(name);
+            || self.has_remains(name);
         match is_known {
             true => Ok(()),
             false => Err(ChangeError::Unknown(name.clone())),

@@ -64,3 +64,19 @@ pub(crate) const TOLD: &str = "told/";
 pub(crate) fn told(name: &EndpointName, alert_id: &str) -> String {
     format!("{TOLD}{name}/{alert_id}")
 }
+
+/// First part of the keys of the on-call services that were not removed.
+pub(crate) const ON_CALL: &str = "on_call/";
+
+/// Key of the record that the mesh has this on-call service.
+pub(crate) fn on_call(name: &EndpointName) -> String {
+    format!("{ON_CALL}{name}")
+}
+
+/// First part of the keys of the pages that wait.
+pub(crate) const WAITING: &str = "waiting/";
+
+/// Key of the page that is [`Waiting`](crate::rules::waiting::Waiting) for an on-call service.
+pub(crate) fn waiting(name: &EndpointName) -> String {
+    format!("{WAITING}{name}")
+}

@@ -1,29 +1,51 @@
 //! On-call services: each is sent the difference between the alerts of the mesh and the alerts that it knows.
 
 mod comparison;
+mod heartbeat;
+mod holding;
 mod notifications;
+mod overdue;
 mod standby;
+mod unserved;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bellwether::Timestamp;
 use bellwether::catalogue::families::alerts::DeliveryStatus;
+use bellwether_lock::Mutex;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use tokio::time::{Instant, sleep};
 
 use self::comparison::Comparison;
+pub(crate) use self::heartbeat::Heartbeat;
+pub(crate) use self::holding::open_keys;
+use self::overdue::Overdue;
 pub(crate) use self::standby::Standby;
+pub(crate) use self::unserved::Unserved;
 use crate::rules::agenda::Agenda;
+use crate::rules::flapping::Flapping;
 use crate::rules::incident::Notice;
 use crate::rules::pace::Next;
-use crate::rules::{Endpoint, Kind, notice, turn};
+use crate::rules::{Endpoint, EndpointName, Kind, notice, turn};
 use crate::sending::{Sending, Subject};
 use crate::shared::Served;
 
 /// How often the alerts are compared with the incidents at the service.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A clock that differs by no more from another counts as right.
+const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
+
+/// What a node remembers about paging, also while it is not the sender.
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    pub(crate) flapping: Mutex<Flapping>,
+    /// When each service has last called a notice of this node invalid, and with which settings.
+    refused: Mutex<BTreeMap<EndpointName, (Endpoint, Instant)>>,
+}
 
 /// The state of the task that sends to one service.
 struct OnCall {
@@ -31,6 +53,12 @@ struct OnCall {
     agenda: Agenda,
     comparison: Comparison,
     trouble: Option<Trouble>,
+    memory: Arc<Memory>,
+    overdue: Overdue,
+    /// What the clock of the service has shown in its last answer.
+    clock: Option<(Timestamp, Instant)>,
+    /// Whether the last request had a wrong time, and is repeated for that.
+    is_correcting: bool,
 }
 
 /// Failures in a row that another node might not have.
@@ -40,21 +68,43 @@ struct Trouble {
     since: Instant,
     /// Whether the last request had a connection.
     has_connected: bool,
+    /// Whether the service has called the last notice invalid.
+    is_invalid: bool,
 }
 
 /// Keeps a service informed, until this node has to stop, or has handed the service over to another node.
-pub(crate) async fn run(sending: Arc<Sending>) {
+/// Unless the service `is_on`, nothing is sent, and its pages become overdue.
+pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool) {
     let kind = sending.endpoint.kind;
     let mut task = OnCall {
         sending: sending.clone(),
         agenda: Agenda::new(kind),
         comparison: Comparison::default(),
         trouble: None,
+        memory,
+        overdue: Overdue::default(),
+        clock: None,
+        is_correcting: false,
     };
+    let switched_off = format!(
+        "it is paused or disabled. To do: run `bellwether endpoints enable {}`",
+        sending.name
+    );
     while !sending.stop.is_cancelled() && !hands_over(&sending, task.trouble) {
-        let due = task.comparison.due(&sending);
+        let mut due = task.comparison.due(&sending, &task.memory);
+        let obstacle = match is_on {
+            true => sending
+                .paused_until()
+                .filter(|_| task.trouble.is_none())
+                .map(|_| "it asks for fewer requests"),
+            false => Some(switched_off.as_str()),
+        };
+        if sending.node.alerts().is_up_to_date() {
+            task.overdue
+                .on_due(&sending, &mut due, &task.comparison.known, obstacle);
+        }
         let (notices, tries) = task.agenda.next(due, &task.comparison.known, sending.elapsed());
-        if notices.is_empty() || sending.paused_until().is_some() {
+        if !is_on || notices.is_empty() || sending.paused_until().is_some() {
             sending.stop.run_until_cancelled(sleep(CHECK_EVERY)).await;
         } else if matches!(task.send(&notices, tries).await, None | Some(Next::Gone)) {
             return;
@@ -75,30 +125,41 @@ impl OnCall {
         };
         let news = self.comparison.without_repetitions(notices);
         let (has_connected, mut first_tries) = (AtomicBool::new(false), Vec::new());
+        let mut sent_at = time_at_service(sending, self.clock);
         let request = || {
             has_connected.store(true, Ordering::Relaxed);
             first_tries = self.comparison.record_unconfirmed(sending, &news);
-            let body = notice::body(
-                &sending.endpoint,
-                sending.node.cluster(),
-                notices,
-                sending.node.timestamp(),
-            );
+            sent_at = time_at_service(sending, self.clock);
+            let body = notice::body(&sending.endpoint, sending.node.cluster(), notices, sent_at);
             Ok((headers(&sending.endpoint), body.to_string().into()))
         };
         let relieved = async {
             while has_connected.load(Ordering::Relaxed) || !hands_over(sending, self.trouble) {
                 sleep(CHECK_EVERY).await;
+                self.overdue.count(sending);
             }
         };
         let sent = tokio::select! {
             sent = sending.send_now(subject, request) => sent,
             () = relieved => return None,
         };
+        self.clock = sent.date.map(|date| (date, Instant::now())).or(self.clock);
+        // Alertmanager accepts an alert whose end has passed by its clock, and calls nobody.
+        let is_mistimed =
+            sending.endpoint.kind == Kind::Alertmanager && sent.date.is_some_and(|date| differ(date, sent_at));
+        self.is_correcting = is_mistimed && sent.next == Next::Done && !self.is_correcting;
+        if self.is_correcting {
+            return Some(Next::Retry(Duration::ZERO));
+        }
+        if sent.outcome.is_invalid() {
+            let refusal = (sending.endpoint.clone(), Instant::now());
+            self.memory.refused.lock().insert(sending.name.clone(), refusal);
+        }
         self.agenda.on_result(notices, sent.next, sending.elapsed());
         self.trouble = sent.outcome.may_be_local().then(|| Trouble {
             since: self.trouble.map_or(began, |trouble| trouble.since),
             has_connected: has_connected.load(Ordering::Relaxed),
+            is_invalid: sent.outcome.is_invalid(),
         });
         if sent.outcome.is_refusal() {
             first_tries.iter().for_each(|id| self.comparison.forget(sending, id));
@@ -107,10 +168,12 @@ impl OnCall {
             // Nothing must be left of an endpoint that was removed during the request.
             _ if !sending.shared.has_endpoint(&sending.name) => {}
             Next::Done => {
+                Overdue::on_success(sending);
                 self.comparison.record(sending, &news);
                 notifications::report(sending, &news, &DeliveryStatus::Sent, None);
             }
             _ => {
+                self.overdue.on_failure(sending, &news, &sent, began.elapsed());
                 self.comparison.record_failure(sending, &news);
                 notifications::report(sending, &news, &DeliveryStatus::Failed, Some(&sent.reason));
             }
@@ -127,7 +190,26 @@ fn hands_over(sending: &Sending, trouble: Option<Trouble>) -> bool {
     }
     let is_long =
         |trouble: Trouble| trouble.since.elapsed() >= turn::patience(trouble.has_connected, sending.failing_for());
-    trouble.is_some_and(is_long) && sending.hand_over(|served| served.reached.contains(&sending.name))
+    // A notice that is really invalid must not keep the sender changing.
+    let is_invalid = trouble.is_some_and(|trouble| trouble.is_invalid);
+    let has_tried = |served: &Served| is_invalid && served.refused.contains(&sending.name);
+    trouble.is_some_and(is_long)
+        && sending.hand_over(|served| served.reached.contains(&sending.name) && !has_tried(served))
+}
+
+/// The time of this node, unless the `clock` of the service, or else the clocks of most nodes, show that it is wrong.
+fn time_at_service(sending: &Sending, clock: Option<(Timestamp, Instant)>) -> Timestamp {
+    let own = sending.node.timestamp();
+    let other = clock.map_or_else(
+        || sending.node.alerts().mesh_time(),
+        |(date, at)| date.after(at.elapsed()),
+    );
+    if differ(own, other) { other } else { own }
+}
+
+/// Whether one of the clocks that show these times is wrong.
+pub(crate) fn differ(one: Timestamp, other: Timestamp) -> bool {
+    one.since(other).max(other.since(one)) > CLOCK_TOLERANCE
 }
 
 /// The headers of a request.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bellwether::alerts::{AlertState, AlertView, Severity};
 use bellwether::catalogue::{Message, families::alerts::SystemAlert};
-use bellwether::{Node, NodeId, PublishTypedError};
+use bellwether::{Node, NodeId, PublishTypedError, Timestamp};
 use bellwether_lock::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
@@ -39,7 +39,7 @@ impl ReceivedAlerts {
             let severity = raised.entry(alert.key).or_insert(alert.severity);
             *severity = alert.severity.max(*severity);
         }
-        let now = node.timestamp();
+        let now = time(node);
         let payloads: Vec<(&str, Value)> = {
             let mut firing = self.firing.lock();
             let payloads = alerts.iter().filter_map(|alert| {
@@ -71,7 +71,7 @@ impl ReceivedAlerts {
         loop {
             ticks.tick().await;
             let living: BTreeSet<NodeId> = node.living().into_iter().map(|(node, _)| node).collect();
-            let (now, uptime) = (node.timestamp(), node.uptime());
+            let (now, uptime) = (time(node), node.uptime());
             if !living.is_subset(&before) {
                 grown_at = uptime;
             }
@@ -120,4 +120,14 @@ fn ongoing(alerts: Vec<AlertView>) -> impl Iterator<Item = AlertView> {
 
 fn publish(node: &Node, payload: Value) -> Result<(), PublishTypedError> {
     node.publish_payload(SystemAlert::TYPE, payload, None).map(drop)
+}
+
+/// The time of this node, unless it is far ahead of most nodes: it would then take each alert that fires for ended.
+fn time(node: &Node) -> Timestamp {
+    let (own, of_most) = (node.timestamp(), node.alerts().mesh_time());
+    if crate::on_call::differ(own, of_most) {
+        own.min(of_most)
+    } else {
+        own
+    }
 }

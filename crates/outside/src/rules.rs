@@ -18,6 +18,7 @@
 
 pub mod agenda;
 pub(crate) mod doubt;
+pub(crate) mod flapping;
 pub mod health;
 pub mod incident;
 pub mod notice;
@@ -28,6 +29,7 @@ pub mod signature;
 pub(crate) mod told;
 pub mod turn;
 pub(crate) mod updates;
+pub(crate) mod waiting;
 
 pub use bellwether_config::endpoint::{
     self, Endpoint, EndpointName, EndpointNameError, Kind, MAX_NAME_BYTES, Secret, SecretError, Url, UrlError, address,

@@ -5,23 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::work::GroupError;
+use bellwether_message::planted::{Planted, is_planted};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::endpoints::Inner;
 use crate::on_call::Standby;
+use crate::problems::Problems;
 use crate::rules::EndpointName;
 use crate::sending::{Assignment, Sending};
-use crate::{on_call, problems, webhook};
+use crate::{on_call, webhook};
 
 /// How often it is checked to which endpoints this node sends, besides after each change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Time in which a node that has started learns to which endpoints others can send. Earlier, two would send the same.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// A lasting node pages after this time even if it has not joined: the other hosts may never return.
+const PAGES_ALONE_AFTER: Duration = Duration::from_secs(30);
 
 /// The tasks of an endpoint to which this node sends.
 struct Running {
     assignment: Assignment,
+    /// False for an on-call service that is paused or disabled.
+    is_on: bool,
     tasks: TaskTracker,
     /// Number of tasks started.
     started: usize,
@@ -35,15 +41,17 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     // Webhooks whose work groups cannot be set, with the reason that was logged.
     let mut refused: BTreeMap<EndpointName, GroupError> = BTreeMap::new();
     let mut standby = Standby::default();
+    let mut problems = Problems::default();
     let mut changes = inner.shared.changes();
     let mut checks = inner.node.interval(CHECK_EVERY);
     while !stop.is_cancelled() {
         let assigned = assigned(&inner, &mut standby);
-        problems::report(&inner.node, &inner.shared);
+        problems.report(&inner);
         running.retain(|name, running| {
             // If a task has ended by itself, all are started again. New ones begin once the old ones have ended: both
             // could send the same.
-            if assigned.get(name) != Some(&running.assignment) || running.tasks.len() < running.started {
+            let has_changed = assigned.get(name) != Some(&running.assignment) || running.is_on != inner.is_on(name);
+            if has_changed || running.tasks.len() < running.started {
                 running.stop.cancel();
             }
             !running.tasks.is_empty()
@@ -66,7 +74,13 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
         }
         tokio::select! {
             _ = changes.changed() => {}
-            _ = checks.tick() => {}
+            _ = checks.tick() => {
+                if inner.assignments().values().any(|known| known.endpoint.kind.is_on_call()) {
+                    let open = on_call::open_keys(&inner.node);
+                    inner.memory.flapping.lock().on_open(open, inner.node.uptime());
+                }
+                problems.check_paging(&inner);
+            }
             () = stop.cancelled() => {}
         }
     }
@@ -82,17 +96,23 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     let has_settled = !inner.node.is_signed() || (inner.node.readiness().ready && inner.node.uptime() >= SETTLE_TIME);
     let is_own = |name: &EndpointName| {
         let servers = servers.get(name).map(Vec::as_slice).unwrap_or_default();
-        inner.is_on(name) && inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
+        inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
     };
     // A node that stops is not ready, and still sends to its webhooks.
-    let may_send = |assignment: &Assignment| match inner.stop_on_call.is_cancelled() {
-        true => !assignment.endpoint.kind.is_on_call(),
-        false => has_settled,
+    let is_stopping = inner.stop_on_call.is_cancelled();
+    let may_send = |name: &EndpointName, assignment: &Assignment| match assignment.endpoint.kind.is_on_call() {
+        true => !is_stopping && (has_settled || pages_alone(inner)),
+        false => inner.is_on(name) && (is_stopping || has_settled),
     };
     known
         .into_iter()
-        .filter(|(name, assignment)| may_send(assignment) && is_own(name))
+        .filter(|(name, assignment)| may_send(name, assignment) && is_own(name))
         .collect()
+}
+
+/// Whether this node pages whether or not it is ready.
+pub(crate) fn pages_alone(inner: &Inner) -> bool {
+    inner.is_lasting() && inner.node.uptime() >= PAGES_ALONE_AFTER && !is_planted(Planted::PagesWaitForJoin)
 }
 
 /// Starts to send to an endpoint. `None` if it has no URL, which its check prevents.
@@ -117,10 +137,12 @@ fn start(
     );
     let Some(sending) = sending else { return Ok(None) };
     let (sending, tasks) = (Arc::new(sending), TaskTracker::new());
-    let mut started = 1;
+    let (mut started, is_on) = (1, !assignment.endpoint.kind.is_on_call() || inner.is_on(name));
     if assignment.endpoint.kind.is_on_call() {
         // Two trackers: one for this endpoint, and one for all, which a stop of the node waits for.
-        inner.on_call_tasks.spawn(tasks.track_future(on_call::run(sending)));
+        inner
+            .on_call_tasks
+            .spawn(tasks.track_future(on_call::run(sending, inner.memory.clone(), is_on)));
     } else {
         webhook::set_groups(node, name, &assignment.endpoint, inner.configured_at(name))?;
         let instances = assignment.endpoint.by_instance();
@@ -134,6 +156,7 @@ fn start(
     tracing::debug!(endpoint = %name, "sending to an endpoint");
     Ok(Some(Running {
         assignment,
+        is_on,
         tasks,
         started,
         stop,

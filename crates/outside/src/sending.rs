@@ -19,6 +19,7 @@ use crate::reports::change_of_switch;
 use crate::rules::address::Reach;
 use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
+use crate::rules::waiting::Waiting;
 use crate::rules::{Endpoint, EndpointName, SecretError, turn};
 use crate::shared::{Served, Shared};
 use crate::{keys, problems};
@@ -74,6 +75,8 @@ pub(crate) struct Sent {
     pub(crate) outcome: Outcome,
     /// The status or the error, for people.
     pub(crate) reason: String,
+    /// The time of the answer, by the clock of the endpoint.
+    pub(crate) date: Option<Timestamp>,
 }
 
 #[derive(Debug)]
@@ -165,6 +168,7 @@ impl Sending {
     ) -> Sent {
         let began = self.elapsed();
         let result = self.client.post(request).await;
+        let date = result.as_ref().ok().and_then(|answer| answer.date);
         let (outcome, reason) = match result {
             Ok(answer) => {
                 let outcome = Outcome::Answered {
@@ -195,22 +199,33 @@ impl Sending {
             _ if !self.shared.has_endpoint(&self.name) => {}
             Next::Done => self.on_success(),
             Next::Gone => {
-                self.on_failure(&reason, subject);
+                self.on_failure(outcome, &reason, subject);
                 self.disable(IS_GONE);
             }
             Next::Retry(_) | Next::GiveUp => {
                 tracing::debug!(endpoint = %self.name, reason, subject = subject.id, tries = subject.tries, "request to an endpoint failed");
-                self.on_failure(&reason, subject);
+                self.on_failure(outcome, &reason, subject);
             }
         }
         self.changed.send_replace(());
-        Sent { next, outcome, reason }
+        Sent {
+            next,
+            outcome,
+            reason,
+            date,
+        }
     }
 
     /// How long the endpoint has failed without a success, at any node.
     pub(crate) fn failing_for(&self) -> Duration {
         let since = self.state.lock().health.failing_since;
         since.map_or(Duration::ZERO, |since| self.node.timestamp().since(since))
+    }
+
+    /// Whether any node has recorded that the endpoint has failed for long, which may have been behind a cut.
+    pub(crate) fn is_reported(&self) -> bool {
+        let health = self.shared.get::<Health>(&keys::health(&self.name));
+        health.is_some_and(|health| health.is_reported)
     }
 
     /// Makes the next node the sender whose announcement `is_able` accepts. Returns whether there is such a node.
@@ -250,22 +265,24 @@ impl Sending {
     }
 
     fn on_success(&self) {
+        let is_reported = self.endpoint.kind.is_on_call() && self.is_reported();
         let (is_over, health) = {
             let mut state = self.state.lock();
             let was_failing = state.health.failing_since.is_some();
             let is_over = state.health.on_success(self.node.timestamp());
             state.failing_here_since = None;
-            (is_over, state.due(was_failing, SUCCESS_EVERY))
+            (is_over, state.due(was_failing || is_reported, SUCCESS_EVERY))
         };
         if let Some(health) = health {
             self.shared.set(&keys::health(&self.name), &health);
         }
-        if is_over {
+        // An on-call service may accept one notice, and still refuse a page.
+        if is_over && self.shared.get::<Waiting>(&keys::waiting(&self.name)).is_none() {
             problems::end(&self.node, Kind::EndpointFailing, &self.name, "works again");
         }
     }
 
-    fn on_failure(&self, reason: &str, subject: Subject<'_>) {
+    fn on_failure(&self, outcome: Outcome, reason: &str, subject: Subject<'_>) {
         let now = self.node.timestamp();
         let (is_over, is_long, health) = {
             let mut state = self.state.lock();
@@ -297,7 +314,7 @@ impl Sending {
         if let Some(health) = health {
             self.shared.set(&keys::health(&self.name), &health);
         }
-        if is_long {
+        if is_long && (outcome.may_be_local() || !self.endpoint.kind.is_on_call()) {
             // Another node may reach it.
             self.hand_over(|_| true);
         }

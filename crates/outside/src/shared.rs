@@ -64,6 +64,11 @@ pub(crate) struct Served {
     /// On-call services to which the node would send nothing, since it does not collect alerts.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) without_alerts: BTreeSet<EndpointName>,
+    /// On-call services that have lately called a notice of the node invalid.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) refused: BTreeSet<EndpointName>,
+    /// Whether the node keeps the record of a page that waits. False from release 0.5.0 or earlier.
+    pub(crate) judges_pages: bool,
 }
 
 impl Shared {
@@ -345,9 +350,11 @@ impl RegisterState for State {
     }
 
     fn learn(&mut self, records: Vec<Record>) -> bool {
-        let is_of_endpoints = records
-            .iter()
-            .any(|record| !record.key.starts_with(keys::FIRING) && !record.key.starts_with(keys::TOLD));
+        let is_of_endpoints = records.iter().any(|record| {
+            ![keys::FIRING, keys::TOLD, keys::WAITING]
+                .iter()
+                .any(|prefix| record.key.starts_with(prefix))
+        });
         let is_new = self.register.learn_all(records);
         self.learned += u64::from(is_new && is_of_endpoints);
         is_new

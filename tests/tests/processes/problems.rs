@@ -109,9 +109,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
             scene!(programs::leave_jobs_undone)
         }
         EndpointDisabled => scene!(programs::a_receiver_is_gone),
-        // The alert comes after ten minutes, which no setting shortens. In `crates/outside/tests/nodes/webhooks.rs`,
-        // `each_message_arrives_signed_and_in_order_also_after_an_hour_without_a_receiver` has the cause, on a paused clock.
-        EndpointFailing => scene!(programs::a_receiver_is_said_to_fail),
+        EndpointFailing => scene!(programs::the_last_on_call_service_goes),
         StreamLost | StreamFailed | StreamDamaged | StreamNearLimit | ProcessHalted => {
             scene!(streams::are_broken_or_full)
         }

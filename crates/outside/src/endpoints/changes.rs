@@ -146,6 +146,7 @@ impl Inner {
         let mut health: Health = self.shared.get(&keys::health(name)).unwrap_or_default();
         health.end_failure();
         self.shared.set(&keys::health(name), &health);
+        self.shared.remove(&keys::waiting(name));
         for kind in [Kind::EndpointFailing, Kind::EndpointDisabled] {
             problems::end(&self.node, kind, name, why);
         }
@@ -156,6 +157,8 @@ impl Inner {
         self.shared.remove(&keys::switch(name));
         self.shared.remove(&keys::health(name));
         self.shared.remove(&keys::sender(name));
+        self.shared
+            .change([(keys::on_call(name), None), (keys::waiting(name), None)]);
         for prefix in [keys::incidents(name), keys::all_remembered(name), keys::told(name, "")] {
             let incidents = self.shared.all::<Value>(&prefix).into_iter();
             self.shared

@@ -24,7 +24,7 @@ impl Endpoints {
         let groups = inner.node.groups().into_keys();
         names.extend(groups.filter_map(|group| endpoint_of(group.as_str())?.parse().ok()));
         let known = inner.shared.known().into_iter();
-        names.extend(known.filter(|name| inner.has_open_alerts(name)));
+        names.extend(known.filter(|name| inner.has_remains(name)));
         self.views(names).await
     }
 

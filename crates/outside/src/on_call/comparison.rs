@@ -6,7 +6,8 @@ use std::time::Duration;
 use bellwether::alerts::{AlertView, Alerts};
 use bellwether::catalogue::alert::NODE_FAILURE;
 
-use super::notifications;
+use super::holding::Holding;
+use super::{Memory, notifications};
 use crate::keys;
 use crate::rules::Kind;
 use crate::rules::doubt::{COMPLETE_AFTER, doubt};
@@ -27,6 +28,7 @@ pub(super) struct Comparison {
     pub(super) known: Vec<Incident>,
     remembered: Vec<Remembered>,
     updates: Updates,
+    holding: Holding,
     /// Since when each [doubted](doubt) trigger is due, by the id of its incident.
     doubted: BTreeMap<String, Duration>,
     /// The version of the alerts that was compared last.
@@ -40,16 +42,20 @@ pub(super) struct Comparison {
 
 impl Comparison {
     /// Returns the notices to send to the service.
-    pub(super) fn due(&mut self, sending: &Sending) -> Vec<Notice> {
+    pub(super) fn due(&mut self, sending: &Sending, memory: &Memory) -> Vec<Notice> {
         let (alerts, learned, now) = (sending.node.alerts(), sending.shared.learned(), sending.elapsed());
         if !alerts.is_up_to_date() {
             self.read(sending);
             return Vec::new();
         }
+        let has_joined = sending
+            .node
+            .mesh()
+            .is_none_or(|mesh| mesh.has_joined() || mesh.is_first_to_start());
         let rule = Rule {
             severity: sending.endpoint.severity,
             level: sending.endpoint.alert_level(),
-            is_complete: !sending.node.is_signed() || sending.node.uptime() >= COMPLETE_AFTER,
+            is_complete: !sending.node.is_signed() || (has_joined && sending.node.uptime() >= COMPLETE_AFTER),
         };
         let paging = alerts.paging();
         let basis = (learned, paging.version, rule.is_complete);
@@ -108,7 +114,11 @@ impl Comparison {
             .chain(difference.updates.values())
             .chain(of_lost);
         self.unsettled = unsettled.map(|incident| incident.key.clone()).collect();
+        let waiting = self
+            .holding
+            .waiting(sending, &memory.flapping.lock(), &due, &self.known);
         self.delay_doubted(sending, &mut due);
+        due.retain(|notice| !waiting.contains(&notice.incident.id));
         let updates = self.updates.ready(difference.updates, now);
         due.extend(updates.into_iter().map(|one| Notice::new(Event::Trigger, one)));
         due

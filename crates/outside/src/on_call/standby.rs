@@ -22,6 +22,8 @@ use crate::shared::Served;
 const PROBE_EVERY: Duration = Duration::from_secs(10);
 /// How long the result of a trial connection counts.
 const VALID_FOR: Duration = Duration::from_secs(45);
+/// A node whose notice was called invalid does not take over for the same reason within this time, unless its key changes.
+const REFUSED_FOR: Duration = Duration::from_mins(5);
 /// A node that does not know the alerts this long after its start probably does not collect them.
 const COLLECTS_WITHIN: Duration = Duration::from_secs(15);
 
@@ -41,6 +43,15 @@ impl Standby {
     /// Tries a connection after each new failure, and adds what this node has found to what it announces.
     pub(crate) fn check(&mut self, inner: &Inner, known: &BTreeMap<EndpointName, Assignment>, served: &mut Served) {
         self.0.retain(|name, _| known.contains_key(name));
+        inner.memory.refused.lock().retain(|name, (endpoint, at)| {
+            let is_same = known.get(name).is_some_and(|known| known.endpoint == *endpoint);
+            if !is_same {
+                self.0.remove(name);
+            } else if at.elapsed() < REFUSED_FOR {
+                served.refused.insert(name.clone());
+            }
+            is_same
+        });
         let lacks_alerts = !inner.node.alerts().is_up_to_date() && inner.node.uptime() >= COLLECTS_WITHIN;
         for (name, assignment) in known.iter().filter(|(_, known)| known.endpoint.kind.is_on_call()) {
             let health: Health = inner.shared.get(&keys::health(name)).unwrap_or_default();

@@ -58,11 +58,14 @@ impl Outcome {
     /// Whether the same request of another node may succeed. A service that asks for a pause means all nodes.
     pub(crate) fn may_be_local(self) -> bool {
         match self {
-            Self::Answered { status, retry_after } => {
-                status >= 300 && status != 429 && !INVALID.contains(&status) && retry_after.is_none()
-            }
+            Self::Answered { status, retry_after } => status >= 300 && status != 429 && retry_after.is_none(),
             Self::NoAnswer => true,
         }
+    }
+
+    /// Whether an on-call service has called the notice invalid. PagerDuty says the same about a wrong key.
+    pub(crate) fn is_invalid(self) -> bool {
+        matches!(self, Self::Answered { status, .. } if INVALID.contains(&status))
     }
 
     /// Whether the endpoint has surely not acted on the request.

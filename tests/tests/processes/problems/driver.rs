@@ -30,7 +30,7 @@ pub(super) async fn check(stage: &mut Stage, keys: &str, repair: impl AsyncFnOnc
 }
 
 /// Problems that were shown everywhere, and are acknowledged.
-pub(super) struct Shown {
+struct Shown {
     keys: Vec<String>,
     /// The alerts as they were raised. Some rows have none.
     alerts: Vec<Alert>,
@@ -38,7 +38,7 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    pub(super) async fn everywhere(stage: &Stage, keys: &str) -> Self {
+    async fn everywhere(stage: &Stage, keys: &str) -> Self {
         let (keys, began) = (
             Vec::from_iter(keys.split_whitespace().map(str::to_owned)),
             Instant::now(),

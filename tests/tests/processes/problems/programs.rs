@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use super::clients::Clients;
-use super::driver::{Alert, Shown, check};
+use super::driver::{Alert, check};
 use super::faulty_host::FaultyHost;
 use super::stage::Stage;
 
@@ -232,14 +232,21 @@ pub(super) async fn a_receiver_is_gone(mut stage: Stage) {
     .await;
 }
 
-/// The scene publishes the alert in place of the node.
-pub(super) async fn a_receiver_is_said_to_fail(mut stage: Stage) {
-    const KEY: &str = "endpoint_failing:shop";
+pub(super) async fn the_last_on_call_service_goes(mut stage: Stage) {
+    let receiver = WebhookReceiver::start().await;
+    let url = receiver.url("/");
+    stage.configure(
+        "a",
+        &format!("endpoints = [{{name = 'duty', kind = 'slack', url = '{url}'}}]"),
+    );
     stage.join("w a").await;
-    let context = json!({"alert_key": KEY, "endpoint": "shop"});
-    let alert = json!({"alert_type": "endpoint_failing", "severity": "error", "message": "fails", "context": context});
-    stage.run("a", &format!("broadcast alert {alert}")).await;
-    Shown::everywhere(&stage, KEY).await;
+    stage.run_when_possible("w", "endpoints show duty").await;
+    stage.configure("a", "");
+    stage.reload("a").await;
+    check(&mut stage, "endpoint_failing:duty", async |stage| {
+        stage.run("w", "endpoints remove duty").await;
+    })
+    .await;
 }
 
 /// Starts a mesh in which the node a sends a message to a receiver that answers with this status.

@@ -1,0 +1,172 @@
+//! Notices that wait on purpose: the page about a loss that may be a short drop, and the end of an incident whose alert keeps
+//! coming back, or whose successor has not opened yet.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bellwether::Node;
+use bellwether::alerts::{AlertState, AlertView};
+use bellwether_mesh::{Life, Mesh};
+use bellwether_problems::{About, Check, Kind};
+
+use crate::rules::flapping::{Flapping, MAX_LATE};
+use crate::rules::incident::{Event, Incident, Notice, is_about_lost_nodes};
+use crate::sending::Sending;
+
+/// Time after the end of a loss within which its consequences end, or are raised again to page by themselves.
+const CONSEQUENCES_WITHIN: Duration = Duration::from_secs(45);
+/// Time in which a node that returns from a cut ends its alert that it could not page.
+const CUT_HEALS_WITHIN: Duration = Duration::from_secs(15);
+
+/// The ends that are due, by the id of the incident.
+#[derive(Debug, Default)]
+pub(super) struct Holding(BTreeMap<String, End>);
+
+#[derive(Debug)]
+struct End {
+    due_since: Duration,
+    /// The keys of the alerts for which the incident has paged, and that have outlasted its alert.
+    consequences: BTreeSet<String>,
+}
+
+impl Holding {
+    /// Returns the ids of the incidents whose `due` notices wait. `known` are the incidents at the service.
+    pub(super) fn waiting(
+        &mut self,
+        sending: &Sending,
+        flapping: &Flapping,
+        due: &[Notice],
+        known: &[Incident],
+    ) -> BTreeSet<String> {
+        let (node, now, mut before) = (&sending.node, sending.node.uptime(), std::mem::take(&mut self.0));
+        let with = |event: Event| {
+            due.iter()
+                .filter(move |notice| notice.event == event)
+                .map(|notice| &notice.incident)
+        };
+        let is_early = |new: &&Incident| !flapping.was_open_for(&new.key, delay(node, new), now);
+        let mut waiting = BTreeSet::from_iter(with(Event::Trigger).filter(is_early).map(|new| new.id.clone()));
+        let opening = BTreeSet::from_iter(with(Event::Trigger).map(|new| &new.key));
+        let ending = BTreeSet::from_iter(with(Event::Resolve).map(|old| &old.id));
+        let of_nodes = LazyCell::new(|| node.alerts().of_nodes());
+        for old in with(Event::Resolve) {
+            let end = before.remove(&old.id).unwrap_or(End {
+                due_since: now,
+                consequences: BTreeSet::new(),
+            });
+            let end = self.0.entry(old.id.clone()).or_insert(end);
+            let due_for = now.saturating_sub(end.due_since);
+            let mut waits = opening.contains(&old.key);
+            // The alert of a service ends late by itself.
+            let kind = kind_in(&old.key).filter(|kind| kind.row().check != Check::Services);
+            let is_last = || {
+                known
+                    .iter()
+                    .all(|other| other.key != old.key || ending.contains(&other.id))
+            };
+            if kind.is_some() && is_last() {
+                for (key, severity, cause) in of_nodes.iter() {
+                    if cause.as_ref() == Some(&old.key) && *severity >= sending.endpoint.severity {
+                        end.consequences.insert(key.clone());
+                        waits |= due_for < CONSEQUENCES_WITHIN;
+                    }
+                }
+                waits |= end.consequences.iter().any(|key| opening.contains(key));
+                waits |= is_about_several(old) && (opening.iter().any(|key| is_loss(key)) || has_unreported_loss(node));
+                waits |= known.contains(old) && flapping.may_return(&old.key, due_for, now);
+            }
+            if waits && due_for < MAX_LATE && !is_ended_by_person(node, old) {
+                waiting.insert(old.id.clone());
+            }
+        }
+        waiting
+    }
+}
+
+/// The keys of the alerts of nodes that page by themselves, and whose problems last.
+pub(crate) fn open_keys(node: &Node) -> BTreeSet<String> {
+    let alerts = node.alerts().of_nodes();
+    // That alert stays for some seconds after the last of its members is back.
+    let has_members = |key: &String| {
+        alerts
+            .iter()
+            .any(|(part, _, cause)| cause.as_ref() == Some(key) && is_loss(part))
+    };
+    let paging = alerts
+        .iter()
+        .filter(|(key, _, cause)| cause.is_none() && (!is_about_lost_nodes(key) || has_members(key)));
+    paging.map(|(key, ..)| key.clone()).collect()
+}
+
+/// How long the alert of a new incident must have been open.
+fn delay(node: &Node, new: &Incident) -> Duration {
+    let delay = match kind_in(&new.key) {
+        _ if is_loss(&new.key) => node.integration().page_lost_after(),
+        Some(Kind::EndpointFailing) => CUT_HEALS_WITHIN,
+        _ => return Duration::ZERO,
+    };
+    // A program may use the same type.
+    if node.alerts().is_of_node(&new.key) {
+        delay
+    } else {
+        Duration::ZERO
+    }
+}
+
+fn kind_in(key: &str) -> Option<Kind> {
+    Kind::from_name(key.split_once(':')?.0)
+}
+
+fn is_loss(key: &str) -> bool {
+    matches!(
+        kind_in(key),
+        Some(Kind::NodeFailure | Kind::NodeCutOff | Kind::NodesLost)
+    )
+}
+
+/// Whether an incident may stand for members that get alerts of their own when its alert ends.
+fn is_about_several(incident: &Incident) -> bool {
+    match kind_in(&incident.key) {
+        // A single node that is cut off uses the key of its own failure.
+        Some(Kind::NodeFailure) => incident.context.contains_key("nodes"),
+        kind => matches!(kind, Some(Kind::NodeCutOff | Kind::NodesLost | Kind::LinkMissing)),
+    }
+}
+
+/// Whether a lasting member is down whose alert is still to come.
+fn has_unreported_loss(node: &Node) -> bool {
+    let Some(mesh) = node.mesh() else { return false };
+    let mut down = BTreeSet::from_iter(node.missing_members().into_iter().map(|member| member.node));
+    for member in mesh.lives() {
+        match member.life == Life::Down && !member.is_ephemeral {
+            true => down.insert(member.node),
+            false => down.remove(&member.node),
+        };
+    }
+    let is_told = |alert: AlertView| alert.state != AlertState::Cleared || alert.resolution.is_some();
+    let mut keys = down.iter().map(|member| Kind::NodeFailure.key(member.as_str()));
+    keys.any(|key| !node.alerts().one(&key).is_some_and(is_told))
+}
+
+/// Whether somebody has resolved the alert of an incident, or has forgotten the host that it is about.
+fn is_ended_by_person(node: &Node, incident: &Incident) -> bool {
+    let is_resolved = |name: &str| node.alerts().one(name).is_some_and(|alert| alert.resolution.is_some());
+    let is_about = |host: &str| match kind_in(&incident.key) {
+        Some(Kind::LinkMissing | Kind::NodeCutOff) => incident.key.split([':', ',']).any(|part| part == host),
+        Some(kind) => kind.row().about != About::Mesh && incident.node == host,
+        None => false,
+    };
+    let missing = incident.context.get("missing").and_then(|hosts| hosts.as_array());
+    let missing = match is_about_lost_nodes(&incident.key) {
+        true => incident.failing_nodes(),
+        false => missing.into_iter().flatten().filter_map(|host| host.as_str()).collect(),
+    };
+    let mut forgotten = node.mesh().map(Mesh::absent_lives).unwrap_or_default();
+    forgotten.retain(|member| member.life == Life::Forgotten);
+    let is_forgotten = |host: &&str| forgotten.iter().any(|member| member.node.as_str() == *host);
+    is_resolved(incident.alert_id())
+        || is_resolved(&incident.key)
+        || forgotten.iter().any(|member| is_about(member.node.as_str()))
+        || (!missing.is_empty() && missing.iter().all(is_forgotten))
+}
