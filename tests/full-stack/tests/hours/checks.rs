@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bellwether::alerts::Severity;
 use bellwether::catalogue::alert::PAGED_AS;
 use bellwether::{AlertState, Node};
 use bellwether_access::Access;
@@ -80,6 +81,12 @@ pub(crate) async fn check(
 ) -> Result<(), Violation> {
     let at = |place| move |words| Violation { place, words };
     check_pager(&pager.lock(), truth).map_err(at(Place::Pager))?;
+    for host in truth.connected() {
+        check_known_problems(fleet.node(host), &pager.lock()).map_err(at(Place::Pager))?;
+    }
+    if truth.has_lost_majority {
+        return check_losses(&pager.lock(), truth).map_err(at(Place::Pager));
+    }
     let mut judging = JoinSet::new();
     for host in fleet.running() {
         check_shown(host, &alerts(fleet.node(host)), truth).map_err(at(Place::Alerts))?;
@@ -97,19 +104,61 @@ pub(crate) async fn check(
     Ok(())
 }
 
+/// Whether an alert is about lost hosts, or about what follows from their absence.
+pub(crate) fn is_of_losses(key: &str) -> bool {
+    ["node_failure:", "node_cut_off:", "stream_"]
+        .iter()
+        .any(|start| key.starts_with(start))
+}
+
 fn check_pager(pager: &Pager, truth: &Truth) -> Result<(), String> {
+    let is_exact = |name: &String| !(truth.has_lost_majority && is_of_losses(name));
     let paging = truth
         .troubles()
         .into_iter()
         .filter(|trouble| truth.pages.contains_key(trouble));
-    let open = BTreeSet::from_iter(pager.open().iter().map(|key| name_of(key)));
-    same("the open incidents", &open, &paging.map(Trouble::name).collect())?;
-    let mut pages = BTreeMap::new();
-    for (key, count) in &pager.pages {
-        *pages.entry(name_of(key)).or_default() += count;
+    let mut open = BTreeSet::from_iter(pager.open().iter().map(|key| name_of(key)).filter(is_exact));
+    for late in truth.ending_late() {
+        open.remove(&late.name());
     }
+    same(
+        "the open incidents",
+        &open,
+        &paging.map(Trouble::name).filter(is_exact).collect(),
+    )?;
+    let mut pages = pager.pages_by_name();
+    pages.retain(|name, _| is_exact(name));
     let expected = truth.pages.iter().map(|(trouble, count)| (trouble.name(), *count));
-    same("the pages so far", &pages, &expected.collect())
+    same(
+        "the pages so far",
+        &pages,
+        &expected.filter(|(name, _)| is_exact(name)).collect(),
+    )
+}
+
+/// If a node has known of a problem for a minute, and can reach the pager or a node that can, there is an incident.
+fn check_known_problems(node: &Node, pager: &Pager) -> Result<(), String> {
+    let mut due = node.alerts().open();
+    due.retain(|alert| {
+        let is_old = node.timestamp().since(alert.raised_at) >= Duration::from_mins(1);
+        is_old && alert.severity >= Severity::Error && !alert.context.contains_key(PAGED_AS)
+    });
+    let missed = &BTreeSet::from_iter(due.into_iter().map(|alert| alert.key)) - &pager.open();
+    same(
+        &format!("the alerts of {} without an incident", node.id()),
+        &missed,
+        &BTreeSet::new(),
+    )
+}
+
+/// Each lost host has an incident, or the hosts that have lost it have.
+fn check_losses(pager: &Pager, truth: &Truth) -> Result<(), String> {
+    let (open, mut missed) = (pager.open(), truth.troubles());
+    let is_of_side = |key: &String| {
+        key.starts_with("node_cut_off:") || truth.connected().iter().any(|host| *key == Trouble::Lost(*host).name())
+    };
+    missed.retain(|one| matches!(one, Trouble::Lost(_)) && !open.contains(&one.name()) && !open.iter().any(is_of_side));
+    same("the lost hosts without an incident", &missed, &BTreeSet::new())
 }
 
 fn check_judgement(host: usize, judgement: &Value, truth: &Truth) -> Result<(), String> {

@@ -68,6 +68,19 @@ fn a_stopped_host_is_reported_again_after_a_resolution() {
     holds(HOSTS, &[Stop(3), Resolve(Stopped(3)), Start(3)]);
 }
 
+#[test]
+fn the_only_host_that_returns_after_a_power_cut_pages_for_the_others_and_for_its_services() {
+    holds(
+        3,
+        &[OnlyOneReturns(2), Fail("db", 2), Repair("db", 2), Start(1), AllReturn],
+    );
+}
+
+#[test]
+fn a_node_that_restarts_beside_its_dead_peer_pages() {
+    holds(2, &[Kill(1), Restart(2), Fail("db", 2), RaidFails, AllReturn]);
+}
+
 /// Each end of the link may raise the alert, and take itself for the sender.
 #[test]
 fn a_cut_between_any_two_hosts_pages_once_and_once_more_after_a_resolution() {
@@ -77,10 +90,11 @@ fn a_cut_between_any_two_hosts_pages_once_and_once_more_after_a_resolution() {
 
 #[test]
 fn the_checks_find_the_planted_bugs() {
-    let stories: [(&[Step], Place); 3] = [
+    let stories: [(&[Step], Place); 4] = [
         (&[Kill(3), Acknowledge(Lost(3)), Wait(62)], Place::Pager),
         (&[Kill(3), Acknowledge(Lost(3)), Wait(5)], Place::Judge),
         (&[PayoutFails], Place::Pager),
+        (&[OnlyOneReturns(2)], Place::Pager),
     ];
     let _planting = PLANTING.write();
     for (bug, (story, place)) in Planted::PROBLEMS.into_iter().zip(stories) {

@@ -12,6 +12,7 @@ use bellwether_outside::{Connection, Network, Pending};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 
+use crate::checks::name_of;
 use crate::outages::{Fault, Outage};
 
 #[derive(Debug, Default)]
@@ -23,12 +24,24 @@ pub(crate) struct Pager {
     /// The bodies of the requests on which the service has acted.
     pub(crate) requests: Vec<Value>,
     pub(crate) outage: Option<Outage>,
+    /// The hosts that have called the heartbeat URL, which outages spare.
+    pub(crate) heartbeats: Vec<usize>,
+    /// Further lines of each answer.
+    pub(crate) headers: &'static str,
 }
 
 impl Pager {
     /// The keys of the alerts that have an open incident.
     pub(crate) fn open(&self) -> BTreeSet<String> {
         self.incidents.values().cloned().collect()
+    }
+
+    pub(crate) fn pages_by_name(&self) -> BTreeMap<String, usize> {
+        let mut pages = BTreeMap::new();
+        for (key, count) in &self.pages {
+            *pages.entry(name_of(key)).or_default() += count;
+        }
+        pages
     }
 
     fn on_event(&mut self, event: &Value) {
@@ -79,6 +92,12 @@ impl Uplink {
             if connection.read_line(&mut line).await? == 0 || self.is_dead.load(Ordering::Relaxed) {
                 return Ok(());
             }
+            if line.starts_with("GET ") {
+                self.pager.lock().heartbeats.push(self.host);
+                let status = if line.starts_with("GET /up?ping= ") { 200 } else { 404 };
+                let answer = format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n");
+                return connection.write_all(answer.as_bytes()).await;
+            }
             if let Some(length) = line.to_lowercase().strip_prefix("content-length:") {
                 body.resize(length.trim().parse().unwrap(), 0);
             } else if line == "\r\n" {
@@ -92,7 +111,8 @@ impl Uplink {
                     Some(Fault::NoWayOut) => continue,
                     Some(Fault::AnswerLost) => return Ok(()),
                 };
-                let answer = format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n");
+                let headers = self.pager.lock().headers;
+                let answer = format!("HTTP/1.1 {status} \r\n{headers}content-length: 0\r\n\r\n");
                 connection.write_all(answer.as_bytes()).await?;
             }
         }

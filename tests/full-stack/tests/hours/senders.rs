@@ -1,5 +1,7 @@
 //! Minutes instead of hours: how soon a page arrives, and what the service knows afterwards.
 
+mod troubles;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

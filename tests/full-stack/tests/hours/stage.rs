@@ -1,5 +1,6 @@
 //! Plays a story with whole nodes, their services, a Prometheus and an on-call service.
 
+mod losses;
 mod services;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use bellwether_outside::{Endpoints, Settings};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::checks::{Violation, check, name_of};
+use crate::checks::{Violation, check, is_of_losses, name_of};
 use crate::hosts::{Fleet, Machine, id};
 use crate::outages::Outage;
 use crate::pager::{Pager, Uplink};
@@ -54,12 +55,15 @@ pub(crate) async fn play(hosts: usize, story: &[Step]) -> Result<(), Violation> 
     for step in story {
         println!("{:>7} s  {step:?}", clock::elapsed_micros() / 1_000_000);
         assert!(stage.truth.allows(*step), "{step:?} is not possible");
+        let (mut still_open, open) = (stage.truth.ending_late(), stage.pager.lock().open());
+        still_open.retain(|late| open.iter().any(|key| name_of(key) == late.name()));
         stage.truth.take(*step);
         stage.pager.lock().outage = Outage::draw(&mut outages, &stage.truth, *step);
         stage.take(*step).await;
         for left in (0..step.minutes()).rev() {
             stage.pass_minute().await;
             if left == 0 || (matches!(step, Step::Wait(_)) && left.is_multiple_of(CHECK_EVERY)) {
+                stage.settle_pages(*step, &still_open);
                 check(&stage.fleet, &stage.endpoints, &stage.pager, &stage.truth).await?;
             }
         }
@@ -89,6 +93,19 @@ impl Stage {
         stage
     }
 
+    /// Takes from the pager what the steps alone do not decide: whether a problem has returned before the late end of its
+    /// incident, and under which keys the loss of the majority has paged.
+    fn settle_pages(&mut self, step: Step, still_open: &[Trouble]) {
+        let mut pager = self.pager.lock();
+        for (trouble, count) in self.truth.pages.iter_mut().filter(|(one, _)| still_open.contains(one)) {
+            *count -= usize::from(pager.pages_by_name().get(&trouble.name()) == Some(&(*count - 1)));
+        }
+        if step == Step::AllReturn {
+            pager.pages.retain(|key, _| !is_of_losses(key));
+            self.truth.pages.retain(|trouble, _| !is_of_losses(&trouble.name()));
+        }
+    }
+
     async fn take(&mut self, step: Step) {
         let running = self.fleet.running();
         match step {
@@ -109,6 +126,18 @@ impl Stage {
             Step::Blackout => {
                 self.kill(&running).await;
                 self.start(&running).await;
+            }
+            Step::OnlyOneReturns(host) => {
+                self.kill(&running).await;
+                self.start(&[host]).await;
+            }
+            Step::AllReturn => {
+                if let Some(cut) = self.cut.take() {
+                    self.fleet.net.lift(cut);
+                }
+                let mut absent = self.truth.hosts();
+                absent.retain(|host| !running.contains(host));
+                self.start(&absent).await;
             }
             Step::Replace(host) => self.replace(host).await,
             Step::CutOff(host) => {

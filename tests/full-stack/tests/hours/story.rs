@@ -36,6 +36,10 @@ pub(crate) enum Step {
     RestartAll,
     /// All running hosts lose their power, and start again.
     Blackout,
+    /// All running hosts lose their power, and only this host starts again.
+    OnlyOneReturns(usize),
+    /// After the loss of the majority, the cut ends and all hosts start.
+    AllReturn,
     /// A running host retires, or an absent host is forgotten. A new host takes its place.
     Replace(usize),
     CutOff(usize),
@@ -62,6 +66,9 @@ impl Step {
             Self::Wait(minutes) => minutes,
             // A resolved alert opens again after the delay of its kind.
             Self::Stop(_) | Self::Resolve(Trouble::Stopped(_)) => 12,
+            Self::OnlyOneReturns(_) => 13,
+            // Incidents may end 15 minutes late.
+            Self::AllReturn => 17,
             Self::RaidWorks | Self::Resolve(Trouble::Raid) => 6,
             Self::Acknowledge(_) => 1,
             _ => 3,
@@ -76,7 +83,7 @@ pub(crate) fn random(seed: u64, hosts: usize, minutes: u64) -> Vec<Step> {
     let mut pause_at = rng.within(30, 80);
     while truth.minute < minutes {
         let mut steps = vec![draw(&mut rng, &truth)];
-        if truth.minute >= pause_at && truth.troubles().len() >= 2 {
+        if truth.minute >= pause_at && truth.troubles().len() >= 2 && !truth.has_lost_majority {
             pause_at += 180;
             let acknowledged = truth.troubles().into_iter().filter(|_| rng.in_thousand(800));
             steps = acknowledged.map(Step::Acknowledge).collect();
@@ -99,7 +106,7 @@ fn draw(rng: &mut Rng, truth: &Truth) -> Step {
     let mut troubles = Vec::from_iter(truth.troubles());
     troubles.push(Trouble::Payout);
     let trouble = *rng.pick(&troubles);
-    match rng.within(0, 47) {
+    match rng.within(0, 51) {
         0 => Step::Wait(rng.within(1, 10)),
         1..4 => Step::Kill(host),
         4 => Step::KillBoth(host, other),
@@ -119,6 +126,8 @@ fn draw(rng: &mut Rng, truth: &Truth) -> Step {
         41 => Step::RaidFails,
         42 => Step::RaidWorks,
         43..46 => Step::Acknowledge(trouble),
-        _ => Step::Resolve(trouble),
+        46..48 => Step::Resolve(trouble),
+        48 => Step::OnlyOneReturns(host),
+        _ => Step::AllReturn,
     }
 }

@@ -18,6 +18,11 @@ pub(crate) struct Truth {
     hosts: BTreeMap<usize, State>,
     /// Whether two hosts are dead since the same moment, which may have been most voters of the stream.
     may_lack_majority: bool,
+    /// From when half of the hosts are away until [`Step::AllReturn`]. Which alerts stand for the lost hosts then depends on
+    /// seconds, so it is only known that some incident must.
+    pub(crate) has_lost_majority: bool,
+    /// How often each host or link has been lost, and the minute of the last step during which it was.
+    losses: BTreeMap<Trouble, (u32, u64)>,
     pub(crate) failing: BTreeSet<(&'static str, usize)>,
     /// The problems that are not of one host.
     others: BTreeSet<Trouble>,
@@ -35,7 +40,7 @@ impl Truth {
         }
     }
 
-    /// Whether a step is possible, and its problems are those that this type knows: most hosts stay together.
+    /// Whether a step is possible, and its problems are those that this type knows.
     pub(crate) fn allows(&self, step: Step) -> bool {
         let is = |host, state| self.hosts.get(&host) == Some(&state);
         let (runs, has) = (
@@ -43,16 +48,29 @@ impl Truth {
             |trouble| self.troubles().contains(&trouble),
         );
         let is_cut = has(Trouble::Unlinked) || self.hosts.values().any(|state| *state == State::CutOff);
-        let can_spare = |count| 2 * (self.connected().len() - count) > self.hosts.len() && !has(Trouble::Unlinked);
+        let can_spare = |count| self.connected().len() > count && !has(Trouble::Unlinked);
+        let keeps_majority = can_spare(1) && 2 * (self.connected().len() - 1) > self.hosts.len();
         match step {
+            // These need the stream, or the key of an alert. And the smaller side waits for Prometheus to report an end.
+            Step::Replace(_)
+            | Step::CutPair(..)
+            | Step::Acknowledge(Trouble::Lost(_) | Trouble::Stopped(_))
+            | Step::Resolve(Trouble::Stopped(_))
+            | Step::RaidWorks
+                if self.has_lost_majority =>
+            {
+                false
+            }
+            Step::OnlyOneReturns(host) => runs(host) && !is_cut,
+            Step::AllReturn => self.has_lost_majority,
             Step::Wait(_) | Step::RestartAll | Step::Blackout => true,
             Step::Kill(host) | Step::Stop(host) => runs(host) && can_spare(1),
             Step::KillBoth(one, other) => one != other && runs(one) && runs(other) && can_spare(2),
             Step::Start(host) => is(host, State::Dead) || is(host, State::Stopped),
             Step::Restart(host) => runs(host),
-            Step::Replace(host) => !is_cut && !self.may_lack_majority && (!runs(host) || can_spare(1)),
+            Step::Replace(host) => !is_cut && !self.may_lack_majority && (!runs(host) || keeps_majority),
             Step::CutOff(host) => !is_cut && runs(host) && can_spare(1),
-            Step::CutPair(one, other) => !is_cut && one != other && runs(one) && runs(other) && can_spare(1),
+            Step::CutPair(one, other) => !is_cut && one != other && runs(one) && runs(other) && keeps_majority,
             Step::Heal => is_cut,
             Step::Fail(service, host) => runs(host) && !self.failing.contains(&(service, host)),
             Step::Repair(service, host) => runs(host) && self.failing.contains(&(service, host)),
@@ -73,7 +91,22 @@ impl Truth {
 
     pub(crate) fn take(&mut self, step: Step) {
         let mut known = self.troubles();
+        for (_, (_, minute)) in self.losses.iter_mut().filter(|(loss, _)| known.contains(loss)) {
+            *minute = self.minute;
+        }
         match step {
+            Step::OnlyOneReturns(host) => {
+                let others = self.connected().into_iter().filter(|other| *other != host);
+                self.hosts.extend(others.map(|other| (other, State::Dead)));
+            }
+            Step::AllReturn => {
+                (self.has_lost_majority, self.may_lack_majority) = (false, false);
+                for (host, state) in &mut self.hosts {
+                    *state = State::Connected;
+                    // It may have reported itself as cut off.
+                    self.losses.entry(Trouble::Lost(*host)).or_default().0 += 1;
+                }
+            }
             Step::Wait(_) | Step::Restart(_) | Step::RestartAll | Step::Blackout => {}
             Step::Kill(host) => _ = self.hosts.insert(host, State::Dead),
             Step::KillBoth(one, other) => {
@@ -112,6 +145,7 @@ impl Truth {
             Step::Acknowledge(trouble) => _ = self.acknowledged.insert(trouble, self.minute),
             Step::Resolve(trouble) => _ = known.remove(&trouble),
         }
+        self.has_lost_majority |= 2 * self.connected().len() <= self.hosts.len();
         let troubles = self.troubles();
         self.acknowledged
             .retain(|trouble, _| known.contains(trouble) && troubles.contains(trouble));
@@ -120,7 +154,22 @@ impl Truth {
             .filter(|new| !matches!(new, Trouble::Stopped(_)))
         {
             *self.pages.entry(*new).or_default() += 1;
+            if matches!(new, Trouble::Lost(_) | Trouble::Unlinked) {
+                self.losses.entry(*new).or_default().0 += 1;
+            }
         }
+    }
+
+    /// The problems that are over, but have come back so often that their incidents may still be open.
+    pub(crate) fn ending_late(&self) -> Vec<Trouble> {
+        let is_late = |&(count, minute): &(u32, u64)| {
+            count > 1 && self.minute <= minute + 1 + 2_u64.saturating_pow(count - 2).min(15)
+        };
+        let late = self
+            .losses
+            .iter()
+            .filter(|(loss, past)| is_late(past) && !self.troubles().contains(loss));
+        late.map(|(loss, _)| *loss).collect()
     }
 
     pub(crate) fn troubles(&self) -> BTreeSet<Trouble> {

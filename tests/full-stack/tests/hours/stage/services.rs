@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::{MINUTE, Stage};
 use crate::hosts::id;
 
-fn play(hosts: usize, story: impl AsyncFnOnce(&mut Stage)) {
+pub(super) fn play(hosts: usize, story: impl AsyncFnOnce(&mut Stage)) {
     let (_no_bug, mut runtime) = (crate::PLANTING.read(), tokio::runtime::Builder::new_current_thread());
     let runtime = runtime.enable_all().start_paused(true).build().unwrap();
     runtime.block_on(async { story(&mut Stage::new(hosts).await).await });
@@ -40,7 +40,7 @@ impl Stage {
         tokio::join!(reporting, self.pass_minutes(2));
     }
 
-    async fn pass_minutes(&mut self, minutes: u32) {
+    pub(super) async fn pass_minutes(&mut self, minutes: u32) {
         for _ in 0..minutes {
             self.pass_minute().await;
         }
