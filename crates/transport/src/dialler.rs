@@ -33,6 +33,7 @@ pub struct HttpConnection {
     sender: SendRequest<Full<Bytes>>,
     /// The task that does the I/O.
     driver: JoinHandle<()>,
+    certificates: Vec<Vec<u8>>,
 }
 
 /// Why HTTP could not be started on a socket.
@@ -79,12 +80,15 @@ impl Dialler<'_> {
         if let Some(tls) = self.tls {
             let config = tls.config().map_err(DialError::Authorities)?;
             let secured = tls_client::connect(config, self.host, socket).await;
-            return self.start_http(secured.map_err(DialError::Tls)?).await;
+            let secured = secured.map_err(DialError::Tls)?;
+            let chain = secured.get_ref().1.peer_certificates().unwrap_or_default();
+            let certificates = chain.iter().map(|certificate| certificate.to_vec()).collect();
+            return self.start_http(secured, certificates).await;
         }
-        self.start_http(socket).await
+        self.start_http(socket, Vec::new()).await
     }
 
-    async fn start_http<S>(self, stream: S) -> Result<HttpConnection, DialError>
+    async fn start_http<S>(self, stream: S, certificates: Vec<Vec<u8>>) -> Result<HttpConnection, DialError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -97,7 +101,11 @@ impl Dialler<'_> {
             // An error also reaches the request under way; an idle connection that breaks counts as closed.
             let _ = connection.await;
         });
-        Ok(HttpConnection { sender, driver })
+        Ok(HttpConnection {
+            sender,
+            driver,
+            certificates,
+        })
     }
 }
 
@@ -126,6 +134,11 @@ impl HttpConnection {
         if !self.driver.is_finished() {
             let _ = (&mut self.driver).await;
         }
+    }
+
+    /// The certificates that the server has shown, in DER, its own first. Empty without TLS.
+    pub fn certificates(&self) -> &[Vec<u8>] {
+        &self.certificates
     }
 
     /// Whether the connection is known to be closed.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bellwether_lock::Mutex;
 use bellwether_text::pem::Pem;
+use rustls::client::Resumption;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -20,6 +21,7 @@ use tokio_rustls::client::TlsStream;
 pub struct TlsClient {
     ca_file: Option<PathBuf>,
     trusts_all: bool,
+    never_resumes: bool,
     /// The configuration, once it was needed, and the text of the CA file from which it was made.
     last: Mutex<Option<(String, Arc<ClientConfig>)>>,
 }
@@ -39,6 +41,13 @@ impl TlsClient {
             trusts_all: true,
             ..Self::default()
         }
+    }
+
+    /// Does a whole handshake for each connection. In a resumed session, a server does not show its present certificate.
+    #[must_use]
+    pub fn without_resumption(mut self) -> Self {
+        self.never_resumes = true;
+        self
     }
 
     /// Reads the authorities now, and not only for the first connection.
@@ -63,7 +72,13 @@ impl TlsClient {
         let made = read.and_then(|Pem { text, .. }| {
             let config = match &*last {
                 Some((made_from, config)) if text == *made_from => config.clone(),
-                _ => self.make_config(&text)?,
+                _ => {
+                    let mut config = self.make_config(&text)?;
+                    if self.never_resumes {
+                        Arc::make_mut(&mut config).resumption = Resumption::disabled();
+                    }
+                    config
+                }
             };
             Ok((text, config))
         });
