@@ -2,7 +2,7 @@
 
 mod options;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,6 +18,11 @@ pub(super) const MAX_CHECKS: usize = 256;
 const MAX_NAME_BYTES: usize = 64;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Without `grace_ms`, a job may be late by a tenth of its period, but at least by this time: its runs differ in length.
+const MIN_DEFAULT_JOB_GRACE: Duration = Duration::from_secs(60);
+/// The longest name and the types of units, by systemd.unit(5).
+const MAX_UNIT_BYTES: usize = 255;
+const UNIT_TYPES: &str = "service socket device mount automount swap target path timer slice scope";
 
 layer! {
     /// One check as a file gave it. `None`: not given.
@@ -35,6 +40,13 @@ layer! {
     /// all else is unhealthy.
     command: Vec<String> = ["pg_isready", "-q"] => command { texts: Texts::Verbatim, };
 
+    /// A unit of systemd; a name without a type is a service. Healthy while it is active, and does not keep restarting.
+    unit: String = "nginx" => unit {};
+
+    /// Declares a job, such as a backup, that reports this often with `bellwether run NAME -- COMMAND`. The node does not run
+    /// it. In milliseconds, 100 to 31622400000 (366 days).
+    every_ms: u64 = 86400000 => every { range: within(100, 31_622_400_000, "milliseconds"), };
+
     /// Milliseconds between two runs, 100 to 3600000 (an hour).
     interval_ms: u64 = 10000 => interval { range: within(100, 3_600_000, "milliseconds"), };
 
@@ -48,7 +60,8 @@ layer! {
     severity: String = "error" => options.severity {};
 
     /// Milliseconds for which the check fails before it has an alert, 100 to 86400000 (a day). Default: the value of
-    /// `service_after_ms` in the table `alerting`.
+    /// `service_after_ms` in the table `alerting`. With `every_ms`: how late the job may report; by default a tenth of
+    /// `every_ms`, and at least a minute.
     grace_ms: u64 = 30000 => options.grace { range: within(100, 86_400_000, "milliseconds"), };
 
     /// With `http`: headers of the request. Default: none.
@@ -82,11 +95,24 @@ pub struct CheckSettings {
     http: Option<String>,
     tcp: Option<String>,
     command: Option<Vec<String>>,
+    unit: Option<String>,
+    every: Option<Duration>,
     options: CheckOptions,
     /// Time from the start of one run to the start of the next.
     pub interval: Duration,
     /// Time after which a run has failed.
     pub timeout: Duration,
+}
+
+/// Where the results of a check come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckKind {
+    /// The node probes the service.
+    Probe(Probe),
+    /// The node asks systemd about the unit with this full name.
+    Unit(String),
+    /// A job reports by itself. It is missed after this time without a report.
+    Job(Duration),
 }
 
 /// What a check does.
@@ -107,10 +133,53 @@ impl CheckSettings {
         &self.options
     }
 
-    /// What the check does.
+    /// Where its results come from.
     ///
     /// # Errors
     /// The key that is wrong, and why; not for a check of a resolved configuration.
+    #[doc(hidden)]
+    pub fn kind(&self) -> Result<CheckKind, (&'static str, String)> {
+        let has_probe = self.http.is_some() || self.tcp.is_some() || self.command.is_some();
+        match (has_probe, &self.unit, self.every) {
+            (true, None, None) => self.probe().map(CheckKind::Probe),
+            (false, Some(unit), None) => full_unit_name(unit).map(CheckKind::Unit).ok_or_else(|| {
+                let problem = r#"write the name of one unit, such as "nginx", "postgresql@15-main" or "backup.timer""#;
+                ("unit", problem.to_owned())
+            }),
+            (false, None, Some(every)) => self.job(every),
+            (_, _, Some(_)) => {
+                let problem = "this key declares a job that reports by itself; for a check that the node runs, write \
+                               `interval_ms`";
+                Err(("every_ms", problem.to_owned()))
+            }
+            _ => Err(("", ONE_KEY.to_owned())),
+        }
+    }
+
+    pub(super) fn is_job(&self) -> bool {
+        self.every.is_some()
+    }
+
+    fn job(&self, every: Duration) -> Result<CheckKind, (&'static str, String)> {
+        let of_runs = [
+            ("interval_ms", self.interval != DEFAULT_INTERVAL),
+            ("timeout_ms", self.timeout != DEFAULT_TIMEOUT),
+            ("degraded_is_unhealthy", self.options.degraded_is_unhealthy),
+        ];
+        if let Some((key, _)) = of_runs.into_iter().find(|(_, is_set)| *is_set) {
+            return Err((
+                key,
+                "the node does not run a job with `every_ms`; remove this key".to_owned(),
+            ));
+        }
+        let grace = self.options.grace.unwrap_or((every / 10).max(MIN_DEFAULT_JOB_GRACE));
+        Ok(CheckKind::Job(every.saturating_add(grace)))
+    }
+
+    /// What a check with `http`, `tcp` or `command` does.
+    ///
+    /// # Errors
+    /// The key that is wrong, and why. In a resolved configuration, only the check of a unit or of a job has no probe.
     pub fn probe(&self) -> Result<Probe, (&'static str, String)> {
         match (&self.http, &self.tcp, &self.command) {
             (Some(url), None, None) => url.parse().map(Probe::Http).map_err(|err| ("http", format!("{err}"))),
@@ -132,12 +201,26 @@ impl CheckSettings {
                     "write the program and its arguments, such as [\"pg_isready\", \"-q\"]".to_owned(),
                 )),
             },
-            _ => Err((
+            (None, None, None) => Err((
                 "",
-                "a check needs exactly one of the keys `http`, `tcp` and `command`".to_owned(),
+                "the check has none of the keys `http`, `tcp` and `command`".to_owned(),
             )),
+            _ => Err(("", ONE_KEY.to_owned())),
         }
     }
+}
+
+const ONE_KEY: &str = "a check needs exactly one of the keys `http`, `tcp`, `command`, `unit` and `every_ms`";
+
+/// The name with its type, as `systemctl` completes it. `None` for a pattern, a template, or no name at all.
+fn full_unit_name(given: &str) -> Option<String> {
+    let typed = given
+        .rsplit_once('.')
+        .filter(|(_, suffix)| UNIT_TYPES.split(' ').any(|known| known == *suffix));
+    let (name, suffix) = typed.unwrap_or((given, "service"));
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || br":-_.\@".contains(&byte);
+    let is_valid = name.bytes().all(is_allowed) && !name.split('@').any(str::is_empty);
+    Some(format!("{name}.{suffix}")).filter(|full| is_valid && full.len() <= MAX_UNIT_BYTES)
 }
 
 /// The dotted path of a check, or of one of its keys.
@@ -157,6 +240,8 @@ pub(super) fn resolve(
             http: None,
             tcp: None,
             command: None,
+            unit: None,
+            every: None,
             options: CheckOptions::default(),
             interval: DEFAULT_INTERVAL,
             timeout: DEFAULT_TIMEOUT,
@@ -188,6 +273,13 @@ pub(super) fn is_name(name: &str) -> bool {
 pub(super) const NAME_RULE: &str = "a name has 1 to 64 characters out of a-z, A-Z, 0-9, -, _, . and @";
 
 impl Config {
+    /// The full names of the units that have a check, such as `nginx.service`. A name may be an alias of its unit.
+    #[doc(hidden)]
+    pub fn checked_units(&self) -> BTreeSet<String> {
+        let units = self.checks.values().filter_map(|check| check.unit.as_deref());
+        units.filter_map(full_unit_name).collect()
+    }
+
     pub(super) fn check_checks(&self) -> Result<(), ConfigError> {
         for (index, (name, check)) in self.checks.iter().enumerate() {
             let refuse = |key: &str, problem: String| ConfigError::Invalid {
@@ -204,7 +296,7 @@ impl Config {
                 return Err(refuse("", NAME_RULE.to_owned()));
             }
             self.check_ranges(CHECK, check, |key| check_key(name, key))?;
-            let checked = check.probe().and_then(|probe| check.options.check(&probe));
+            let checked = check.kind().and_then(|kind| check.options.check(&kind));
             checked.map_err(|(key, problem)| refuse(key, problem))?;
         }
         Ok(())
@@ -239,6 +331,34 @@ mod tests {
     }
 
     #[test]
+    fn a_unit_without_a_type_is_a_service() {
+        for (given, full) in [
+            (" nginx ", "nginx.service"),
+            ("php8.2-fpm", "php8.2-fpm.service"),
+            ("postgresql@15-main", "postgresql@15-main.service"),
+            (r"srv-my\x2ddata.mount", r"srv-my\x2ddata.mount"),
+        ] {
+            let config = resolved(&format!("checks.a.unit = '{given}'\nchecks.b.tcp = 'a:1'")).unwrap();
+            assert_eq!(Vec::from_iter(config.checked_units()), [full]);
+        }
+    }
+
+    #[test]
+    fn a_job_is_missed_after_its_period_and_its_grace() {
+        for (keys, minutes) in [
+            ("every_ms = '1h', grace_ms = '10m'", 70),
+            ("every_ms = '1d'", 1584),
+            ("every_ms = '1m'", 2),
+        ] {
+            let config = resolved(&format!("checks.a = {{{keys}}}")).unwrap();
+            assert_eq!(
+                config.checks["a"].kind(),
+                Ok(CheckKind::Job(Duration::from_mins(minutes)))
+            );
+        }
+    }
+
+    #[test]
     fn arguments_and_expected_texts_keep_their_blanks() {
         let text = "checks.a.command = ['grep', ' /data ', '']\nchecks.b = {http = 'http://a', expect_text = ' up'}";
         let checks = resolved(text).unwrap().checks;
@@ -266,6 +386,12 @@ mod tests {
             ("tcp = 'a:1', expect_text = 'up'", "only for a check with `http`"),
             ("tcp = 'a:1', severity = 'loud'", "write \"warning\""),
             ("tcp = 'a:1', grace_ms = 0", "is 0"),
+            ("tcp = 'a:1', unit = 'a'", "exactly one of"),
+            ("tcp = 'a:1', every_ms = '1h'", "write `interval_ms`"),
+            ("every_ms = '1h', timeout_ms = '1m'", "does not run a job"),
+            ("unit = 'php*'", "the name of one unit"),
+            ("unit = 'getty@.service'", "the name of one unit"),
+            ("unit = ''", "the name of one unit"),
             ("http = 'http://a', expect_status = 20", "write statuses"),
             ("http = 'http://a', expect_status = []", "write statuses"),
             ("http = 'http://a', expect_text = ''", "is empty"),

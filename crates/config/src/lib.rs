@@ -59,9 +59,9 @@ pub use bellwether_protocol::address::{DEFAULT_PORT, with_port};
 pub use self::access::{AccessLayer, AccessProblem, AccessSettings, PrincipalLayer};
 pub use self::address::AddressProblem;
 pub use self::changes::Changes;
-pub use self::checks::{CheckLayer, CheckSettings};
 #[doc(hidden)]
-pub use self::checks::{CheckOptions, Probe};
+pub use self::checks::{CheckKind, CheckOptions, Probe};
+pub use self::checks::{CheckLayer, CheckSettings};
 use self::definition::Given;
 pub use self::definition::{Flag, Form, TableLayer, Value};
 pub use self::endpoints::{EndpointLayer, EndpointProblem, EndpointSettings};

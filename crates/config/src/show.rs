@@ -178,6 +178,7 @@ impl Lines<'_> {
             for definition in CHECK {
                 let (key, path) = (definition.key, check_key(name, definition.key));
                 match definition.read(check) {
+                    _ if check.is_job() && ["interval_ms", "timeout_ms"].contains(&key) => {}
                     Some(_) if ["http", "command", "headers"].contains(&key) => {
                         let from = self.config.origin_comment(&path);
                         self.comment(&format!("{key}: not shown, since it may be secret{from}"));

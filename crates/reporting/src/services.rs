@@ -15,7 +15,7 @@ use std::time::Duration;
 use bellwether_catalogue::Message;
 use bellwether_catalogue::families::health::{ComponentHealth, NodeStatus};
 use bellwether_catalogue::field::Object;
-use bellwether_config::CheckSettings;
+use bellwether_config::{CheckKind, CheckSettings};
 use bellwether_lock::Mutex;
 use bellwether_message::Draft;
 #[doc(inline)]
@@ -36,6 +36,8 @@ use crate::rules::budget::Budget;
 use crate::rules::services::{Cards, CheckAlert, MAX_ENTRIES, Refused, Report, ServiceTable, Stop};
 
 const PERIOD: Duration = Duration::from_secs(1);
+/// The grace of a declared job is part of its deadline, and a failed run stays failed. So its alert waits only for the next tick.
+const JOB_ALERT_AFTER: Duration = Duration::from_millis(100);
 /// Log lines about reports that the table refuses.
 const LOGGING: Budget = Budget::new(Duration::from_secs(600), 0);
 
@@ -134,10 +136,18 @@ impl Services {
     #[doc(hidden)]
     pub fn set_checks(&self, checks: &BTreeMap<String, CheckSettings>) {
         let alerts = checks.iter().map(|(name, check)| {
-            let (severity, grace) = (check.options().severity(), check.options().grace);
+            let severity = check.options().severity();
+            let (grace, missed_after_ms) = match check.kind() {
+                Ok(CheckKind::Job(missed_after)) => (Some(JOB_ALERT_AFTER), Some(missed_after.as_millis() as u64)),
+                _ => (check.options().grace, None),
+            };
             (
                 (name.clone(), self.node.id().to_string()),
-                CheckAlert { severity, grace },
+                CheckAlert {
+                    severity,
+                    grace,
+                    missed_after_ms,
+                },
             )
         });
         removing(&self.node, None, |table| table.set_checks(alerts.collect()));
@@ -185,6 +195,7 @@ pub(crate) async fn run(node: ServicesPart) {
             ticks.tick().await;
             let (at, now) = (node.now(), node.uptime());
             node.integration.apply_intervals(now);
+            state.table.lock().expect_jobs(at, now);
             // The reports of a suspended host have not arrived yet.
             if !node.doubts_itself() {
                 state.table.lock().on_tick(at, now);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_message::Severity;
 use bellwether_text::with_causes;
 
-use super::Probe;
+use super::{CheckKind, Probe};
 use crate::secrets::read_lines_by;
 
 const HEADER_FORM: &str = "write each header as `Name: value`";
@@ -62,8 +62,10 @@ impl CheckOptions {
     }
 
     /// Returns the key that is wrong, and why.
-    pub(super) fn check(&self, probe: &Probe) -> Result<(), (&'static str, String)> {
-        let misplaced = self.first_of_http().filter(|_| !matches!(probe, Probe::Http(_)));
+    pub(super) fn check(&self, kind: &CheckKind) -> Result<(), (&'static str, String)> {
+        let misplaced = self
+            .first_of_http()
+            .filter(|_| !matches!(kind, CheckKind::Probe(Probe::Http(_))));
         let are_statuses = |all: &Vec<String>| !all.is_empty() && all.iter().all(|text| is_status(text));
         let (key, problem) = if let Some(key) = misplaced {
             (key, "this key is only for a check with `http`")

@@ -38,7 +38,7 @@ fn the_example_states_the_defaults() {
     let mut layer = file(&enabled()).unwrap();
     layer.secret = None;
     let check = layer.checks.get_mut("shop").unwrap();
-    (check.tcp, check.command) = (None, None);
+    (check.tcp, check.command, check.unit, check.every_ms) = (None, None, None, None);
     assert_eq!(check.severity.take().as_deref(), Some("error"));
     // These keys have no default.
     (check.grace_ms, check.headers, check.headers_file, check.expect_status) = (None, None, None, None);

@@ -34,6 +34,8 @@ pub struct CheckAlert {
     pub severity: Option<Severity>,
     /// How long it fails before it has an alert.
     pub grace: Option<Duration>,
+    /// For a declared job, which reports by itself: the time without a report after which it is silent.
+    pub missed_after_ms: Option<u64>,
 }
 
 /// Why a report is not kept.
@@ -69,6 +71,9 @@ pub struct Entry {
     /// Whether a check of this node reports it. It ends with that check.
     #[serde(default)]
     pub is_check: bool,
+    /// For a job that this node declares: the time without a report after which it is silent. It ends with its declaration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    missed_after_ms: Option<u64>,
     /// Since when it has been failing, or degraded. Unlike `since`, it stays when an unhealthy service falls silent.
     #[serde(default)]
     unwell_since: Option<Timestamp>,
@@ -116,6 +121,7 @@ impl Entry {
             interval_ms: None,
             details: Map::new(),
             is_check: false,
+            missed_after_ms: None,
             unwell_since: None,
             previous: None,
             left_ms: None,
@@ -138,6 +144,16 @@ impl Entry {
         }
         (self.previous, self.status, self.since) = (Some(self.status), status, at);
         true
+    }
+
+    /// Whether the configuration of this node has it: as a check, or as a declared job.
+    pub fn is_configured(&self) -> bool {
+        self.is_check || self.missed_after_ms.is_some()
+    }
+
+    /// Whether it is a declared job of which no result is known yet.
+    pub fn awaits_first_run(&self) -> bool {
+        self.missed_after_ms.is_some() && self.last_known_status() == ServiceStatus::Unknown
     }
 
     /// Its status or, while that is unknown, its previous status.
@@ -201,7 +217,10 @@ impl ServiceTable {
         let mut host = ServiceHost::unknown(entry.node.clone(), reporting_node.clone(), entry.topic.clone());
         (host.status, host.since, host.last_report) = (entry.status, Some(entry.since), Some(entry.last_report));
         host.details.clone_from(&entry.details);
-        host.severity = entry.is_check.then(|| self.check(&entry.key())?.severity).flatten();
+        host.severity = entry
+            .is_configured()
+            .then(|| self.check(&entry.key())?.severity)
+            .flatten();
         host
     }
 
@@ -219,7 +238,7 @@ impl ServiceTable {
 
     /// What the check of a service has set, if it has a check.
     pub fn check_alert(&self, service: &str) -> CheckAlert {
-        let checked = self.of(service).find(|entry| entry.is_check);
+        let checked = self.of(service).find(|entry| entry.is_configured());
         checked.and_then(|entry| self.check(&entry.key())).unwrap_or_default()
     }
 
@@ -229,12 +248,12 @@ impl ServiceTable {
 
     /// Adds the entries of an earlier epoch, except those that have reported since.
     pub fn restore(&mut self, entries: impl IntoIterator<Item = Entry>, at: Timestamp, now: Duration) {
-        let mut programs = self.entries().filter(|entry| !entry.is_check).count();
+        let mut programs = self.entries().filter(|entry| !entry.is_configured()).count();
         for mut entry in entries {
-            if self.entries.contains_key(&entry.key()) || (!entry.is_check && programs >= MAX_ENTRIES) {
+            if self.entries.contains_key(&entry.key()) || (!entry.is_configured() && programs >= MAX_ENTRIES) {
                 continue;
             }
-            programs += usize::from(!entry.is_check);
+            programs += usize::from(!entry.is_configured());
             entry.set_deadline(entry.left_after_restart(at), now);
             self.entries.insert(entry.key(), entry);
             self.names_version += 1;
@@ -249,11 +268,13 @@ impl ServiceTable {
         let key = (report.service, report.node);
         let known = self.entries.get(&key);
         let may_replace = known.is_none_or(|entry| ownership::may_report(&report.topic, &entry.service, &entry.topic));
-        if !may_replace || is_check != self.check(&key).is_some() {
+        let check = self.check(&key);
+        let missed_after_ms = check.and_then(|check| check.missed_after_ms);
+        if !may_replace || is_check != (check.is_some() && missed_after_ms.is_none()) {
             return Err(Refused::Foreign);
         }
         let is_new = known.is_none();
-        if is_new && !is_check && !self.make_room() {
+        if is_new && check.is_none() && !self.make_room() {
             self.refused += 1;
             return Err(Refused::Full);
         }
@@ -269,6 +290,7 @@ impl ServiceTable {
         let has_changed = entry.set_status(status, at, now);
         (entry.topic, entry.interval_ms, entry.details) = (report.topic, report.interval_ms, report.details);
         (entry.is_check, entry.last_report, entry.heard_at) = (is_check, at, now);
+        entry.missed_after_ms = missed_after_ms;
         entry.set_deadline(entry.longest_pause(), now);
         self.version += u64::from(is_new || has_changed || entry.reports_seldom());
         self.names_version += u64::from(is_new);
@@ -280,7 +302,7 @@ impl ServiceTable {
             return true;
         }
         let entries = self.entries.iter();
-        let idle = entries.filter(|(_, entry)| entry.interval_ms.is_none() && !entry.status.is_failing());
+        let idle = entries.filter(|(_, entry)| entry.longest_pause().is_none() && !entry.status.is_failing());
         let oldest = idle.min_by_key(|(_, entry)| entry.heard_at).map(|(key, _)| key.clone());
         oldest.is_some_and(|key| self.entries.remove(&key).is_some())
     }
@@ -318,7 +340,7 @@ impl ServiceTable {
     /// Removes the results of checks that this node no longer has, if it knows its checks.
     pub fn remove_former_checks(&mut self) {
         if self.checks.is_some() {
-            self.remove_where(|entry| entry.is_check);
+            self.remove_where(Entry::is_configured);
         }
     }
 

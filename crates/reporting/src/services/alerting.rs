@@ -80,7 +80,13 @@ fn check_kind(node: &ServicesPart, kind: Kind, troubles: &mut Troubles) {
     }
     node.keeper().report(kind, problems, |alert| {
         let service = &alert.subject;
-        let statuses = Vec::from_iter(table.lock().of(service).map(Entry::last_known_status));
+        let statuses = Vec::from_iter(
+            table
+                .lock()
+                .of(service)
+                .filter(|entry| !entry.awaits_first_run())
+                .map(Entry::last_known_status),
+        );
         let ends_it = |status: &ServiceStatus| match kind_of(*status) {
             None => true,
             // A service that has got worse keeps its warning until it has the other alert.

@@ -96,7 +96,7 @@ fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
     let table = node.state.table.lock();
     let checked = table
         .entries()
-        .filter(|entry| entry.is_check && is_wanted(&entry.service));
+        .filter(|entry| entry.is_configured() && is_wanted(&entry.service));
     state.checks = Some(checked.map(|entry| entry.service.clone()).collect());
     drop(table);
     state.ahead_ms = wanted.asked_at.map_or(0, |asked_at| ahead_ms(node, asked_at));

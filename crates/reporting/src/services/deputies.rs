@@ -126,7 +126,7 @@ fn card(node: &ServicesPart, version: u64) -> Card {
     let services = table
         .entries()
         .map(|entry| (entry.service.clone(), entry.node.clone(), entry.topic.clone()));
-    let checked = table.entries().filter(|entry| entry.is_check);
+    let checked = table.entries().filter(|entry| entry.is_configured());
     let severities =
         checked.filter_map(|entry| Some((entry.service.clone(), table.check_alert(&entry.service).severity?)));
     Card {

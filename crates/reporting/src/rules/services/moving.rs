@@ -44,7 +44,7 @@ pub fn supersedes(service: &str, one: &(ServiceHost, i64), other: &(ServiceHost,
 impl Entry {
     /// Whether other nodes can have reports of the same program.
     pub fn can_move(&self) -> bool {
-        !self.is_check && names_one_host(&self.node)
+        !self.is_configured() && names_one_host(&self.node)
     }
 
     /// Whether a degraded entry has passed its deadline, and the other nodes have not been asked since. If it fell silent at

@@ -155,6 +155,45 @@ fn a_deadline_outlasts_a_restart() {
     }
 }
 
+fn declare_backup(table: &mut ServiceTable, missed_after: u64, clock: u64, uptime: u64) {
+    let job = CheckAlert {
+        missed_after_ms: Some(missed_after * 1000),
+        ..CheckAlert::default()
+    };
+    table.set_checks([(key("backup"), job)].into());
+    table.expect_jobs(at(clock).0, at(uptime).1);
+}
+
+#[test]
+fn a_declared_job_that_has_never_run_is_missed_in_time_also_after_a_restart() {
+    let mut table = ServiceTable::default();
+    declare_backup(&mut table, 4200, 0, 0);
+    assert_eq!(states(&mut table, 3000), ["backup unknown 0"]);
+    let mut next = restarted(&table, 3200);
+    declare_backup(&mut next, 4200, 3200, 0);
+    assert_eq!(states(&mut next, 999), ["backup unknown 0"]);
+    assert_eq!(states(&mut next, 1000), ["backup silent 1000"]);
+    assert!(next.entries[&key("backup")].is_confirmed(&Trouble::default()));
+}
+
+#[test]
+fn only_its_declaration_sets_the_deadline_of_a_job_or_removes_it() {
+    let mut table = ServiceTable::default();
+    declare_backup(&mut table, 4200, 0, 0);
+    assert!(tell(
+        &mut table,
+        report("backup", "healthy", r#"{"interval_ms":1000}"#),
+        100
+    ));
+    assert_eq!(states(&mut table, 4299), ["backup healthy 100"]);
+    declare_backup(&mut table, 5000, 4299, 4299);
+    assert_eq!(states(&mut table, 5099), ["backup healthy 100"]);
+    assert_eq!(states(&mut table, 5100), ["backup silent 5100"]);
+    assert!(table.remove("backup", None).is_empty());
+    table.set_checks(BTreeMap::new());
+    assert!(!table.has("backup"));
+}
+
 #[test]
 fn only_good_news_ends_a_failure() {
     for bad in ["down", "FAILED", "critical"] {
