@@ -25,6 +25,7 @@ mod processes;
 mod publish;
 mod reply;
 mod request;
+mod run;
 mod say;
 mod secret;
 mod services;
@@ -117,6 +118,7 @@ commands! {
         Healthcheck(healthcheck::Healthcheck),
     }
     "Handle reports" {
+        Run(run::Run),
         Integration(integration::Integration),
         Thresholds(thresholds::Thresholds),
         Health(health::Health),
