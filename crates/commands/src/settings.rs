@@ -20,7 +20,7 @@ use crate::version::Build;
 
 /// The configuration of the service on this host, as the packages install it. Commands about the node on this host read
 /// it if no other file is named.
-const SERVICE_CONFIG: &str = "/etc/bellwether/bellwether.toml";
+pub(crate) const SERVICE_CONFIG: &str = "/etc/bellwether/bellwether.toml";
 /// The secret and the data directory of the service, for files of versions in which only the systemd unit named them.
 const SERVICE_SECRET: &str = "/etc/bellwether/secret";
 const SERVICE_DATA: &str = "/var/lib/bellwether";
@@ -165,6 +165,13 @@ impl Settings {
         settings
     }
 
+    /// These settings with a random secret, so that a user who may not read the real secret can validate the rest.
+    pub(crate) fn with_random_secret(mut self) -> Self {
+        let secret = format!("{:032x}", rand::random::<u128>());
+        self.flags.secret = Some(SecretSource::Value(secret.into_bytes().into()));
+        self
+    }
+
     /// Merges and validates all three. Every call reads the environment and the file again.
     pub(crate) fn resolve(&self) -> Result<Config, Failure> {
         let mut config = Config::resolve(self.layer()?).map_err(Failure::usage)?;
@@ -191,8 +198,7 @@ impl Settings {
         };
         let environment = Layer::from_environment(std::env::vars_os()).map_err(Failure::usage)?;
         let mut layer = self.flags.clone().over(environment).over(file);
-        // A drop-in for the unit may start the node with another file, or with flags only.
-        let is_in_unit = std::env::var_os("STATE_DIRECTORY").is_some_and(|state| state == SERVICE_DATA);
+        let is_in_unit = is_in_unit();
         let is_service = is_in_unit || path.is_some_and(|path| path == Path::new(SERVICE_CONFIG));
         if is_service && layer.secret.is_none() && File::open(SERVICE_SECRET).is_ok() {
             layer.secret = Some(SecretSource::File(SERVICE_SECRET.into()));
@@ -236,6 +242,11 @@ impl Settings {
     pub(crate) fn has_flags(&self) -> bool {
         self.config.is_some() || !self.flags.is_empty()
     }
+}
+
+/// Whether this process belongs to the packaged unit. A drop-in may start the node with another file, or with flags only.
+pub(crate) fn is_in_unit() -> bool {
+    std::env::var_os("STATE_DIRECTORY").is_some_and(|state| state == SERVICE_DATA)
 }
 
 /// The address of a listener for programs on its host. A listener on all addresses is reached at the loopback address.

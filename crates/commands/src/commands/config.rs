@@ -1,12 +1,15 @@
 //! `bellwether config`: checks and shows the configuration that a node would start with.
 
+use std::fs::File;
+use std::io::ErrorKind;
+
 use bellwether::config::EXAMPLE;
 use clap::{Args, Subcommand};
 
 use crate::commands::start::check_files;
-use crate::failure::{Failure, print_warnings};
+use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output;
-use crate::settings::Settings;
+use crate::settings::{SERVICE_CONFIG, Settings};
 
 /// Check or show the configuration that a node would start with
 #[derive(Debug, Args)]
@@ -34,9 +37,10 @@ impl ConfigCommand {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let text = match self.action {
             Action::Check(settings) => {
-                let config = settings.resolve()?;
-                check_files(&config).map_err(Failure::Usage)?;
-                print_warnings(config.warnings());
+                match settings.has_flags() || settings.file().is_some() {
+                    true => check(&settings)?,
+                    false => check_service(&settings)?,
+                }
                 "ok\n".to_owned()
             }
             Action::Show { example: true, .. } => EXAMPLE.to_owned(),
@@ -44,4 +48,34 @@ impl ConfigCommand {
         };
         output::write(text)
     }
+}
+
+/// Checks as much of the service's configuration as this user may read. Without a service, checks the environment.
+fn check_service(settings: &Settings) -> Result<(), Failure> {
+    if let Err(err) = File::open(SERVICE_CONFIG) {
+        let exists = err.kind() != ErrorKind::NotFound;
+        print_warnings(exists.then(|| format!("{SERVICE_CONFIG} is not checked: {err}; run this with sudo")));
+        return check(settings);
+    }
+    print_stderr(format_args!("checking {SERVICE_CONFIG}"));
+    let with_secret = settings.clone().or_of_service();
+    if with_secret.file().is_some() {
+        return check(&with_secret);
+    }
+    print_warnings(
+        settings
+            .with_file_of_service()
+            .with_random_secret()
+            .resolve()?
+            .warnings(),
+    );
+    print_warnings(["the secret and the other files that it names are not checked; run this with sudo".to_owned()]);
+    Ok(())
+}
+
+fn check(settings: &Settings) -> Result<(), Failure> {
+    let config = settings.resolve()?;
+    check_files(&config).map_err(Failure::Usage)?;
+    print_warnings(config.warnings());
+    Ok(())
 }
