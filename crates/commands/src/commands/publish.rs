@@ -19,6 +19,7 @@ use bellwether_text::Line;
 use bytes::Bytes;
 use clap::Args;
 
+pub(super) use self::lasting::NOT_SHIPPING;
 use self::lasting::{Outcomes, Patience, Sender, report_absences};
 use self::pace::Pace;
 use self::tally::{LineError, PUBLISHED_AS_BYTES, Tally};
@@ -33,6 +34,7 @@ use crate::input::{Input, Lines};
 use crate::output::{self, Format};
 use crate::runtime::{StopSignals, block_on};
 use crate::stderr::Progress;
+use crate::systemd::Systemd;
 
 /// Most lines in one request. Only lines that have already been read are combined. Further lines wait for the next
 /// request.
@@ -195,7 +197,7 @@ impl Publish {
         let mut progress = Progress::new();
         // A client of its own, since it holds a connection all the time.
         let watcher = self.node.client()?;
-        let mut absences = pin!(report_absences(&watcher));
+        let mut absences = pin!(report_absences(&watcher, Systemd::default()));
         loop {
             let line = tokio::select! {
                 biased;

@@ -22,6 +22,7 @@ use super::{PendingBatch, Publish};
 use crate::failure::{Failure, print_warnings};
 use crate::input::Lines;
 use crate::runtime::StopSignals;
+use crate::systemd::Systemd;
 
 /// Time for the node to answer the last records after a signal. Without an answer, the next run sends them again.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -42,7 +43,7 @@ pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), F
     let watcher = options.node.client()?;
     let outcome = tokio::select! {
         outcome = shipper.run() => outcome,
-        never = report_absences(&watcher) => match never {},
+        never = report_absences(&watcher, Systemd::from_environment()) => match never {},
     };
     outcome
         .and(shipper.cursor.save())
@@ -61,7 +62,11 @@ fn follow(cursor: Option<&str>) -> std::io::Result<(Child, Lines)> {
         None => command.arg("--boot"),
     };
     let (reader, writer) = std::io::pipe()?;
-    command.env("SYSTEMD_COLORS", "0").stdin(Stdio::null()).stdout(writer);
+    command
+        .env("SYSTEMD_COLORS", "0")
+        .env_remove("NOTIFY_SOCKET")
+        .stdin(Stdio::null())
+        .stdout(writer);
     // In a group of its own, Ctrl-C does not end it before this command knows why.
     Ok((command.process_group(0).kill_on_drop(true).spawn()?, Lines::new(reader)))
 }

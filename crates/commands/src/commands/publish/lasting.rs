@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Publish;
 use crate::failure::{Failure, print_stderr, print_warnings};
+use crate::systemd::Systemd;
 
 /// Pause between attempts to reach the node.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -27,6 +28,11 @@ const PASSING: [&str; 6] = [
     "unauthenticated",
     "denied",
 ];
+
+/// Begins the status text of the journal's shipper while no record passes. Its node reads that text, and raises an alert.
+pub(in crate::commands) const NOT_SHIPPING: &str = "not shipping: ";
+/// Its status text otherwise. It is sent with `ready`, which repeats it until systemd has it.
+const SHIPPING: &str = "shipping";
 
 /// The outcomes of the first messages, and why the others have none.
 pub(super) type Outcomes = (Vec<Result<Published, PublishError>>, Option<PublishError>);
@@ -70,6 +76,10 @@ pub(super) struct Sender {
     patience: Patience,
     /// The last warning, which is not repeated until a batch has passed at once.
     warning: Option<String>,
+    /// Only the shipper of the journal notifies: in a pipe, the socket would be that of another program's unit.
+    systemd: Systemd,
+    /// Whether the status text tells of an obstacle.
+    is_held_up: bool,
 }
 
 impl Sender {
@@ -90,7 +100,16 @@ impl Sender {
             assurance: command.assurance.assurance(),
             patience,
             warning: None,
+            systemd: if command.journal {
+                Systemd::from_environment()
+            } else {
+                Systemd::default()
+            },
+            is_held_up: true,
         };
+        sender
+            .systemd
+            .status(&format!("{NOT_SHIPPING}the shipper reaches no node"));
         let began = Instant::now();
         while let Err(err) = sender.client.reach().await {
             sender.warn(match patience {
@@ -108,6 +127,7 @@ impl Sender {
         if sender.warning.take().is_some() {
             print_stderr("the node answers");
         }
+        sender.note_progress().await;
         Ok(sender)
     }
 
@@ -135,6 +155,7 @@ impl Sender {
             outcomes.extend(batch.outcomes);
             let Some(obstacle) = obstacle else {
                 self.warning.take_if(|_| pause.is_zero());
+                self.note_progress().await;
                 return (outcomes, batch.failure);
             };
             pause = self
@@ -148,7 +169,10 @@ impl Sender {
         loop {
             match self.client.publish_assured(instance, draft, &self.assurance).await {
                 Err(err) if self.patience.repeats(&err) => pause = self.wait(&err, pause).await,
-                outcome => return outcome,
+                outcome => {
+                    self.note_progress().await;
+                    return outcome;
+                }
             }
         }
     }
@@ -163,6 +187,11 @@ impl Sender {
             _ if obstacle.may_heal() => {}
             _ => self.warn(format!("{obstacle}; trying until it works")),
         }
+        // A rate limit only slows the records down.
+        if obstacle.call().and_then(CallError::reason) != Some("limit_exceeded") {
+            self.is_held_up = true;
+            self.systemd.status(&format!("{NOT_SHIPPING}{obstacle}"));
+        }
         let pause = if obstacle.may_heal() {
             PAUSE
         } else {
@@ -172,6 +201,12 @@ impl Sender {
         pause
     }
 
+    async fn note_progress(&mut self) {
+        if std::mem::take(&mut self.is_held_up) {
+            self.systemd.ready(SHIPPING).await;
+        }
+    }
+
     fn warn(&mut self, warning: String) {
         if self.warning.as_ref() != Some(&warning) {
             print_warnings([self.warning.insert(warning).clone()]);
@@ -179,14 +214,16 @@ impl Sender {
     }
 }
 
-/// Says on standard error when the node is lost, and when it is back.
-pub(super) async fn report_absences(client: &Client) -> Infallible {
+/// Says on standard error, and to systemd, when the node is lost, and when it is back.
+pub(super) async fn report_absences(client: &Client, systemd: Systemd) -> Infallible {
     loop {
         let loss = client.unreachable().await;
         print_stderr(format_args!("{loss}; trying until it is back"));
+        systemd.status(&format!("{NOT_SHIPPING}{loss}"));
         while client.reach().await.is_err() {
             sleep(PAUSE).await;
         }
         print_stderr("the node is back");
+        systemd.ready(SHIPPING).await;
     }
 }
