@@ -154,6 +154,18 @@ table! {
     CertificateExpiring = "certificate_expiring": Row::new(Condition, OwnNode, Warning, "expires_at")
         .prometheus(&["CertificateExpires"])
         .remedy("bellwethercertificateexpires", "renew the certificate");
+    /// The certificate of a site that a node checks expires soon.
+    SiteCertificateExpiring = "site_certificate_expiring": Row::new(Condition, Client, Warning, "expires_at")
+        .doctor(Check::Services, Level::Warning, "clients refuse a site whose certificate has expired")
+        .remedy("the-alert-site_certificate_expiring", "renew the certificate, and reload the server that shows it");
+    /// A node has refused to reload its configuration.
+    ReloadRefused = "reload_refused": Row::new(Condition, OwnNode, Warning, "node")
+        .doctor(Check::Alerts, Level::Warning, "the changes do not apply, and the node may not start again")
+        .remedy("the-alert-reload_refused", "correct the error that the node's log names, and reload again");
+    /// The unit that ships the journal of a host is stopped, or its records are refused.
+    JournalNotShipped = "journal_not_shipped": Row::new(Condition, OwnNode, Warning, "unit").after_seconds(30)
+        .doctor(Check::Alerts, Level::Warning, "`bellwether logs` lacks the new records of that host")
+        .remedy("the-alert-journal_not_shipped", "see `systemctl status bellwether-journal` on that host");
     /// A token that is in use expires soon.
     TokenExpiring = "token_expiring": Row::new(Condition, Client, Warning, "expires_at")
         .prometheus(&["TokenExpires"])

@@ -3,15 +3,18 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use bellwether_tests::deadline::{patiently, until};
+use bellwether_message::Timestamp;
+use bellwether_tests::deadline::{patiently, soon, until};
 use bellwether_tests::environment::skip;
-use bellwether_tests::program::{address, find_built};
+use bellwether_tests::program::{Finished, address, find_built, shell, spawn};
 use bellwether_tests::{Lab, Process};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixDatagram};
 
 /// Answers `/STATUS` with that status and the request as the body, `/to?LOCATION` with a redirect, and `/half` with half a body.
 async fn server(lab: &Lab) -> SocketAddr {
@@ -39,6 +42,70 @@ async fn server(lab: &Lab) -> SocketAddr {
         }
     });
     address
+}
+
+/// A server with TLS, whose certificates last for 90 days.
+pub(crate) struct Site {
+    /// The check `shop` of this site, as a line of a configuration.
+    pub(crate) check: String,
+    key: KeyPair,
+    _server: Process,
+}
+
+impl Site {
+    pub(crate) async fn start(lab: &Lab, days_left: u64) -> Self {
+        let key = KeyPair::generate().unwrap();
+        let (pem, key_file) = (
+            Self::issue(lab, &key, days_left),
+            lab.write("site.key", &key.serialize_pem()),
+        );
+        let file = lab.write(
+            "site.toml",
+            &format!("tls_certificate = {pem:?}\ntls_key = {key_file:?}"),
+        );
+        let server = lab.node("site").config(&file).start().await;
+        let listener = address(&server.log().text(), "http=\"https://").unwrap();
+        let tls = format!("tls_ca_file = {pem:?}, tls_server_name = 'shop.test'");
+        let check = format!("checks.shop = {{http = 'https://{listener}/healthz', interval_ms = 1000, {tls}}}");
+        Self {
+            check,
+            key,
+            _server: server,
+        }
+    }
+
+    pub(crate) fn renew(&self, lab: &Lab, days_left: u64) {
+        Self::issue(lab, &self.key, days_left);
+    }
+
+    fn issue(lab: &Lab, key: &KeyPair, days_left: u64) -> PathBuf {
+        let mut made = CertificateParams::new(["shop.test".to_owned()]).unwrap();
+        let now = date_time_ymd(1970, 1, 1) + Timestamp::now().since(Timestamp::from_millis(0));
+        made.not_after = now + Duration::from_hours(24 * days_left);
+        made.not_before = made.not_after - Duration::from_hours(24 * 90);
+        lab.write("site.pem", &made.self_signed(key).unwrap().pem())
+    }
+}
+
+/// Returns a `PATH` whose `systemctl show` prints the file of the lab that is named after the unit.
+pub(crate) fn mock_systemctl(lab: &Lab) -> PathBuf {
+    let script = "#!/bin/sh\nif [ -z \"$4\" ]; then echo SystemState=running; else /bin/cat \"$PATH/$4\"; fi";
+    fs::set_permissions(lab.write("systemctl", script), PermissionsExt::from_mode(0o700)).unwrap();
+    lab.folder().to_owned()
+}
+
+/// Waits until the alert with this key is open with this severity, or with `None`, until it is not open.
+async fn until_alert(node: &Process, key: &str, severity: Option<&str>) {
+    patiently(&format!("{key} is {severity:?}"), async || {
+        let all: Vec<Value> = node.client().await.list("/v1/alerts").await;
+        let open = all.iter().find(|alert| alert["key"] == key && alert["state"] == "open");
+        open.and_then(|alert| alert["severity"].as_str()) == severity
+    })
+    .await;
+}
+
+async fn may_mount() -> bool {
+    Finished::of(&mut shell("unshare --mount true")).await.code == Some(0)
 }
 
 /// Runs a check for each line `KEYS | STATUS | PART OF THE OUTPUT`.
@@ -235,4 +302,209 @@ async fn a_check_in_a_container_is_killed_first_and_leaves_no_process() {
             == 2
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_alert_about_a_certificate_follows_its_end_and_goes_with_its_check() {
+    const KEY: &str = "site_certificate_expiring:a:shop";
+    let lab = Lab::default();
+    let site = Site::start(&lab, 1).await;
+    let a = lab
+        .node("a")
+        .config(&lab.write("a.toml", &site.check))
+        .with_integration()
+        .start()
+        .await;
+    until_alert(&a, KEY, Some("error")).await;
+    a.run("services shop").await.expect(0, &[]);
+    site.renew(&lab, 10);
+    until_alert(&a, KEY, Some("warning")).await;
+    lab.write("a.toml", "");
+    a.run("reload").await.expect(0, &[]);
+    until_alert(&a, KEY, None).await;
+}
+
+#[tokio::test]
+async fn a_unit_that_has_failed_pages_until_it_is_active() {
+    let lab = Lab::default();
+    lab.write(
+        "nginx.service",
+        "Result=signal\nLoadState=loaded\nActiveState=failed\nSubState=failed",
+    );
+    let config = lab.write(
+        "a.toml",
+        "checks.web = {unit = 'nginx', interval_ms = 300, grace_ms = 300}",
+    );
+    let a = lab
+        .node("a")
+        .config(&config)
+        .variable("PATH", mock_systemctl(&lab))
+        .with_integration()
+        .start()
+        .await;
+    until_alert(&a, "service_health_failure:web", Some("error")).await;
+    let listed = a.run("services web").await.stdout;
+    assert!(
+        listed.contains("has failed (signal); see `journalctl -u nginx.service`"),
+        "{listed}"
+    );
+    lab.write(
+        "nginx.service",
+        "Result=success\nLoadState=loaded\nActiveState=active\nSubState=running",
+    );
+    until_alert(&a, "service_health_failure:web", None).await;
+}
+
+#[tokio::test]
+async fn a_declared_job_pages_if_it_never_runs_or_fails_and_runs_without_a_node() {
+    const KEY: &str = "service_health_failure:backup";
+    let lab = Lab::default();
+    let config = "alerting.service_after_ms = '1h'
+        checks.backup = {every_ms = '1h', grace_ms = '10m'}
+        checks.forgotten = {every_ms = 500, grace_ms = 500, severity = 'critical'}";
+    let mut a = lab
+        .node("a")
+        .config(&lab.write("a.toml", config))
+        .with_integration()
+        .start()
+        .await;
+    until_alert(&a, "service_health_failure:forgotten", Some("critical")).await;
+    until_alert(&a, KEY, None).await;
+    for (command, code) in [("-- false", 1), ("/no/such --node", 127)] {
+        a.run(&format!("run backup {command}")).await.expect(code, &[]);
+        until_alert(&a, KEY, Some("error")).await;
+        let good = a.run("run backup -- true").await;
+        assert_eq!(
+            (good.code, &*good.stdout, &*good.stderr),
+            (Some(0), "", ""),
+            "cron mails all output"
+        );
+        until_alert(&a, KEY, None).await;
+    }
+    a.terminate().await;
+    let alone = a.run("run backup -- echo saved").await;
+    alone.expect(0, &["the result of backup is not reported"]);
+    assert_eq!(alone.stdout, "saved\n");
+}
+
+#[tokio::test]
+async fn a_check_passes_over_an_address_that_does_not_answer() {
+    if !may_mount().await {
+        return skip("names of the test's own need root");
+    }
+    let (lab, program) = (Lab::default(), find_built("bellwether"));
+    // The resolver sorts the addresses, so each is once the silent address.
+    let (ips, mut config, mut sockets) = ([lab.host(2), lab.host(3)], String::new(), Vec::new());
+    for [silent, living] in [ips, [ips[1], ips[0]]] {
+        let (port, socket) = (bellwether_tests::port::free_on(&ips), TcpSocket::new_v4().unwrap());
+        socket.bind((silent, port).into()).unwrap();
+        // Linux drops the packets for a listener whose queue is full.
+        let full = (
+            socket.listen(0).unwrap(),
+            TcpStream::connect((silent, port)).await.unwrap(),
+        );
+        sockets.push((full, TcpListener::bind((living, port)).await.unwrap()));
+        config += &format!("checks.at{port}.tcp = 'shop.test:{port}'\n");
+    }
+    let hosts = lab.write("hosts", &ips.map(|ip| format!("{ip} shop.test\n")).concat());
+    let inner = format!("mount --bind {hosts:?} /etc/hosts; exec \"$0\" \"$@\"");
+    let wrapper = lab.write(
+        "named",
+        &format!("#!/bin/sh\nRESOLV_MULTI=on exec unshare --mount sh -ec '{inner}' {program:?} \"$@\""),
+    );
+    fs::set_permissions(&wrapper, PermissionsExt::from_mode(0o700)).unwrap();
+    let a = lab
+        .node("a")
+        .program(&wrapper)
+        .config(&lab.write("a.toml", &config))
+        .start()
+        .await;
+    a.run("services --run-checks").await.expect(0, &[]);
+}
+
+#[tokio::test]
+async fn config_check_without_arguments_checks_the_file_of_the_service() {
+    if !may_mount().await {
+        return skip("a folder /etc of the test's own needs root");
+    }
+    // Without its capabilities, root may not read a file with the mode 0.
+    const AS_USER: &str = "setpriv --bounding-set=-all --inh-caps=-all bellwether config check";
+    let (lab, right, wrong) = (
+        Lab::default(),
+        "secret_file = '/etc/bellwether/secret'",
+        "checks.db.tpc = 'db:1'",
+    );
+    for (text, command, code, words) in [
+        (
+            right,
+            "bellwether config check",
+            0,
+            "checking /etc/bellwether/bellwether.toml",
+        ),
+        (wrong, "bellwether config check", 2, "bellwether.toml:1: unknown key"),
+        (wrong, "bellwether config check --name a", 0, ""),
+        (
+            right,
+            &*format!("chmod 0 secret; {AS_USER}"),
+            0,
+            "the secret and the other files",
+        ),
+        (
+            wrong,
+            &*format!("chmod 0 secret; {AS_USER}"),
+            2,
+            "bellwether.toml:1: unknown key",
+        ),
+        (
+            wrong,
+            &*format!("chmod 0 *; {AS_USER}"),
+            0,
+            "bellwether.toml is not checked",
+        ),
+    ] {
+        let file = lab.write("bellwether.toml", text);
+        let line = format!(
+            "unshare --mount sh -ec 'mount -n -t tmpfs none /etc; mkdir /etc/bellwether; cd /etc/bellwether
+            cp {file:?} .; umask 077; bellwether secret new >secret; {command}'"
+        );
+        Finished::of(&mut shell(&line)).await.expect(code, &[words]);
+    }
+}
+
+#[tokio::test]
+async fn the_shipper_of_the_journal_tells_systemd_while_it_is_refused() {
+    let lab = Lab::default();
+    let a = lab
+        .node("a")
+        .config(&lab.write("a.toml", "access.anonymous = ['look']"))
+        .start()
+        .await;
+    // It ends when the shipper has closed the pipe.
+    let journalctl = lab.write(
+        "journalctl",
+        "#!/bin/sh\nwhile echo '{\"MESSAGE\":\"hello\"}'; do /bin/sleep 1; done",
+    );
+    fs::set_permissions(journalctl, PermissionsExt::from_mode(0o700)).unwrap();
+    let socket = lab.folder().join("notify");
+    let systemd = UnixDatagram::bind(&socket).unwrap();
+    let variables = [
+        ("PATH", lab.folder()),
+        ("STATE_DIRECTORY", lab.folder()),
+        ("NOTIFY_SOCKET", &*socket),
+    ];
+    let _shipper = spawn(a.command("pub --journal").envs(variables));
+    let until_status = async |status: &str| {
+        let mut text = [0; 1024];
+        loop {
+            let length = systemd.recv(&mut text).await.unwrap();
+            if String::from_utf8_lossy(&text[..length]).contains(status) {
+                break;
+            }
+        }
+    };
+    soon("the shipper has connected", until_status("STATUS=shipping")).await;
+    soon("it is refused", until_status("STATUS=not shipping: ")).await;
+    lab.write("a.toml", "");
+    a.send_sighup();
+    soon("it ships", until_status("STATUS=shipping")).await;
 }

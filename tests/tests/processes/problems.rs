@@ -96,6 +96,9 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         }
         DiskSlow | ClockDrift => scene!(hosts::a_disk_is_slow_and_a_clock_is_wrong),
         FormerName | CertificateExpiring => scene!(hosts::one_is_renamed_and_has_an_old_certificate),
+        SiteCertificateExpiring => scene!(programs::one_shows_an_old_certificate),
+        ReloadRefused => scene!(settings::have_a_wrong_key),
+        JournalNotShipped => scene!(programs::the_shipper_is_stopped),
         TokenExpiring => scene!(programs::one_has_an_old_token),
         BusVolumeHigh => scene!(programs::one_floods),
         BusConsumerLagging | BusConsumerDisconnected | MessagesDropped => scene!(programs::read_too_slowly),

@@ -23,7 +23,7 @@ use bellwether_text::expand_home;
 use clap::Args;
 use serde::Serialize;
 
-pub(super) use self::certificate::first_to_expire;
+pub(super) use self::certificate::{first_to_expire, validity};
 use self::finding::{Finding, Verdict};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;

@@ -10,7 +10,9 @@ mod names;
 mod refusals;
 mod reload;
 mod revoked_file;
+mod shipper_watch;
 mod stopping;
+mod systemctl;
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -250,6 +252,7 @@ async fn run_epoch(
         reason = node.failed() => StopReason::NodeFailed(reason),
         reason = ListenersThread::failed(listeners.as_mut()) => StopReason::ListenersFailed(reason),
         never = refusals::watch(&access, &node) => match never {},
+        never = shipper_watch::watch(&node) => match never {},
         never = notify_ready(&node, &systemd) => match never {},
     };
     // Clients that still wait for the answer to a request learn that the node is stopping.
@@ -342,7 +345,10 @@ async fn process_requests(
             },
             Some(()) = hangups.recv() => drop(reloader.reload("SIGHUP").await),
             () = reloader.certificate_replaced() => reloader.renew_certificate().await,
-            _ = expiries.tick() => reloader.check_expiries(),
+            _ = expiries.tick() => {
+                reloader.check_expiries();
+                reloader.end_former_alerts();
+            }
         }
     }
 }

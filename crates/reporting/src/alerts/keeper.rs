@@ -99,6 +99,21 @@ impl Keeper {
         self.observe(problem, false);
     }
 
+    /// Like [`hold`](Self::hold), but first ends an open alert whose context has another value in `field`. An open alert keeps
+    /// its title, and never gets less severe.
+    pub fn hold_anew_if_differs(&self, field: &str, problem: Problem) {
+        let (kind, subject) = (problem.kind, fitted(problem.kind, &problem.subject));
+        let listed = self.with(kind, |kept| self.listed(kept, kind, &subject));
+        if let Some(outdated) = listed.filter(|alert| alert.context.get(field) != problem.context.get(field)) {
+            let words = format!("{} has changed, and is raised again", problem.key());
+            self.end(Problem {
+                words,
+                ..outdated.into_end(kind)
+            });
+        }
+        self.hold(problem);
+    }
+
     /// Like [`hold`](Self::hold), for something that has just happened: it is published even if its alert is open.
     pub fn happened(&self, problem: Problem) {
         self.observe(problem, true);

@@ -30,7 +30,7 @@ pub(super) async fn check(stage: &mut Stage, keys: &str, repair: impl AsyncFnOnc
 }
 
 /// Problems that were shown everywhere, and are acknowledged.
-struct Shown {
+pub(super) struct Shown {
     keys: Vec<String>,
     /// The alerts as they were raised. Some rows have none.
     alerts: Vec<Alert>,
@@ -38,7 +38,7 @@ struct Shown {
 }
 
 impl Shown {
-    async fn everywhere(stage: &Stage, keys: &str) -> Self {
+    pub(super) async fn everywhere(stage: &Stage, keys: &str) -> Self {
         let (keys, began) = (
             Vec::from_iter(keys.split_whitespace().map(str::to_owned)),
             Instant::now(),
@@ -84,7 +84,7 @@ impl Shown {
     }
 
     /// With their causes removed, conditions end by themselves, and events only when they are resolved.
-    async fn end(self, stage: &Stage) {
+    pub(super) async fn end(self, stage: &Stage) {
         let mut events = self.alerts.clone();
         events.retain(|alert| kind_of(&alert.key).row().course == Course::Event);
         if !events.is_empty() {

@@ -14,6 +14,7 @@ use super::clients::Clients;
 use super::driver::{Alert, check};
 use super::faulty_host::FaultyHost;
 use super::stage::Stage;
+use crate::processes::checks::{Site, mock_systemctl};
 
 pub(super) async fn fail(mut stage: Stage) {
     const SUBSCRIBE: &str = "pattern=events/orders&store=main&session=mailer";
@@ -129,6 +130,36 @@ pub(super) async fn one_floods(mut stage: Stage) {
     sleep(Duration::from_secs(25)).await;
     let publisher = Clients::of(stage.node("a").http()).publish_batches("events/orders", 100);
     check(&mut stage, "bus_volume_high:a:events", async |_| drop(publisher)).await;
+}
+
+pub(super) async fn one_shows_an_old_certificate(mut stage: Stage) {
+    let site = Site::start(&stage.lab, 1).await;
+    stage.configure("a", &site.check);
+    stage.join("w a").await;
+    check(&mut stage, "site_certificate_expiring:a:shop", async |stage| {
+        site.renew(&stage.lab, 89)
+    })
+    .await;
+}
+
+pub(super) async fn the_shipper_is_stopped(mut stage: Stage) {
+    const UNIT: &str = "bellwether-journal.service";
+    let path = mock_systemctl(&stage.lab);
+    stage
+        .lab
+        .write(UNIT, "ActiveState=inactive\nUnitFileState=enabled\nJob=");
+    // By this variable, a node knows that it is the packaged service. Its flag names another data directory.
+    stage.host("a").command = Box::new(move |node| {
+        node.variable("PATH", &path)
+            .variable("STATE_DIRECTORY", "/var/lib/bellwether")
+    });
+    stage.join("w a").await;
+    check(&mut stage, "journal_not_shipped:a", async |stage| {
+        stage
+            .lab
+            .write(UNIT, "ActiveState=inactive\nUnitFileState=disabled\nJob=");
+    })
+    .await;
 }
 
 pub(super) async fn one_has_an_old_token(mut stage: Stage) {

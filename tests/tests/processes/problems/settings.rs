@@ -1,6 +1,6 @@
 //! Scenes in which an operator has set up nodes badly.
 
-use super::driver::check;
+use super::driver::{Alert, Shown, check};
 use super::stage::Stage;
 
 pub(super) async fn do_not_fit(mut stage: Stage) {
@@ -46,4 +46,28 @@ pub(super) async fn have_too_few_domains(mut stage: Stage) {
         stage.join("c").await
     })
     .await;
+}
+
+/// A good reload ends this problem, and so does a start.
+pub(super) async fn have_a_wrong_key(mut stage: Stage) {
+    const KEY: &str = "reload_refused:a";
+    let refuse = async |stage: &mut Stage, settings: &str, told: &str| {
+        stage.configure("a", settings);
+        stage.write_config("a");
+        stage.node("a").send_sighup();
+        let is_told = |alerts: String| alerts.contains(told) && !alerts.contains("hush");
+        stage
+            .until("w", "/v1/alerts", |alerts| is_told(alerts.to_string()))
+            .await;
+        stage.configure("a", "");
+    };
+    stage.join("w a").await;
+    refuse(&mut stage, "checks.db.tpc = 'db:1'", "unknown key `checks.db.tpc`").await;
+    let shown = Shown::everywhere(&stage, KEY).await;
+    stage.reload("a").await;
+    shown.end(&stage).await;
+    refuse(&mut stage, "cluster = 'hush!'", "a.toml:7. To do").await;
+    refuse(&mut stage, "sead = 1", "unknown key `sead`").await;
+    stage.restart("a").await;
+    Alert::ended(stage.node("w"), KEY).await;
 }

@@ -130,7 +130,7 @@ impl Stage {
         self.host(name).process.take().expect("the node runs")
     }
 
-    fn write_config(&mut self, name: &str) -> PathBuf {
+    pub(super) fn write_config(&mut self, name: &str) -> PathBuf {
         let Host { settings, reloads, .. } = &*self.host(name);
         let factor = 10 + reloads;
         let text = format!("tags.host = '{name}'\n{SETTINGS}\nalerting.volume_factor = {factor}\n{settings}\n");

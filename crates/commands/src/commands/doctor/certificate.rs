@@ -50,7 +50,7 @@ pub(in crate::commands) fn first_to_expire(certified: &CertifiedKey) -> Option<R
 }
 
 /// The validity period of a certificate in DER (RFC 5280, section 4.1); none if `der` is not a certificate.
-fn validity(der: &[u8]) -> Option<Validity> {
+pub(in crate::commands) fn validity(der: &[u8]) -> Option<Validity> {
     let (_, certificate) = *elements(der)?.first()?;
     let (_, signed) = *elements(certificate)?.first()?;
     let signed = elements(signed)?;

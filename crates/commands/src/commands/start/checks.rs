@@ -1,10 +1,12 @@
 //! Runs the checks of the configuration, and publishes their results as the health of services.
 
 mod blocking;
+mod certificate;
 mod command;
 mod http;
 mod network;
 mod processes;
+mod unit;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use bellwether::Node;
-use bellwether::config::{CheckOptions, CheckSettings, Probe};
+use bellwether::config::{CheckKind, CheckOptions, CheckSettings, Probe};
 use bellwether::services::ServiceStatus;
 use bellwether_message::views::CheckRun;
 use bellwether_text::shortened;
@@ -23,8 +25,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::blocking::Blocking;
+use self::certificate::{Certificate, CertificateHistory};
 use self::http::HttpRun;
 use self::processes::Processes;
+use self::unit::UnitHistory;
+use super::systemctl::{Properties, since_boot};
 
 /// Part of a command's output that is published, in bytes. Even with escapes it fits the details that a node keeps.
 const OUTPUT_BYTES: usize = 400;
@@ -57,7 +62,7 @@ impl Checks {
         let mut this = Self {
             node: node.clone(),
             running: BTreeMap::new(),
-            tls: Arc::new(TlsClient::new(None)),
+            tls: Arc::new(TlsClient::new(None).without_resumption()),
             processes: Arc::new(Processes::start()),
         };
         this.configure(checks);
@@ -66,16 +71,26 @@ impl Checks {
 
     /// Ends the checks that were removed or changed, and starts the new ones. The others keep their pace.
     pub(super) fn configure(&mut self, checks: &BTreeMap<String, CheckSettings>) {
-        self.running
-            .retain(|name, handle| checks.get(name) == Some(&handle.settings));
+        for (name, _) in self
+            .running
+            .extract_if(.., |name, handle| checks.get(name) != Some(&handle.settings))
+        {
+            self.node
+                .keeper()
+                .release(certificate::KIND, &certificate::subject(&self.node, &name));
+        }
         self.node.services().set_checks(checks);
         for (index, (name, settings)) in checks.iter().enumerate() {
-            let (Ok(probe), false) = (settings.probe(), self.running.contains_key(name)) else {
-                continue;
+            let target = match settings.kind() {
+                _ if self.running.contains_key(name) => continue,
+                Ok(CheckKind::Probe(probe)) => Target::Probe(probe),
+                Ok(CheckKind::Unit(unit)) => Target::Unit(unit, UnitHistory::default()),
+                Ok(CheckKind::Job(_)) | Err(_) => continue,
             };
             let check = Check {
                 name: name.clone(),
-                probe,
+                target,
+                certificates: None,
                 settings: settings.clone(),
                 tls: self.tls_for(settings.options()),
                 processes: self.processes.clone(),
@@ -95,6 +110,14 @@ impl Checks {
             };
             self.running.insert(name.clone(), handle);
         }
+    }
+
+    /// Ends the alerts about the certificates of checks that were removed, also before this start. Call it at intervals.
+    pub(super) fn end_former_alerts(&self) {
+        self.node.keeper().end_where(certificate::KIND, |alert| {
+            let check = alert.text("service").and_then(|name| self.running.get(name));
+            !check.is_some_and(|check| matches!(check.settings.probe(), Ok(Probe::Http(_))))
+        });
     }
 
     /// Ends all checks. Their services keep their last status.
@@ -132,8 +155,8 @@ impl Checks {
 
     fn tls_for(&self, options: &CheckOptions) -> Arc<TlsClient> {
         match &options.tls_ca_file {
-            Some(file) => Arc::new(TlsClient::new(Some(file.clone()))),
-            None if options.tls_skip_verify => Arc::new(TlsClient::dangerous_unverified()),
+            Some(file) => Arc::new(TlsClient::new(Some(file.clone())).without_resumption()),
+            None if options.tls_skip_verify => Arc::new(TlsClient::dangerous_unverified().without_resumption()),
             None => self.tls.clone(),
         }
     }
@@ -157,7 +180,9 @@ async fn run_after(time: Instant, check: String, mut last_run: watch::Receiver<L
 
 struct Check {
     name: String,
-    probe: Probe,
+    target: Target,
+    /// `None` until a site has answered.
+    certificates: Option<CertificateHistory>,
     settings: CheckSettings,
     tls: Arc<TlsClient>,
     processes: Arc<Processes>,
@@ -166,10 +191,21 @@ struct Check {
     last_run: watch::Sender<LastRun>,
 }
 
+enum Target {
+    Probe(Probe),
+    Unit(String, UnitHistory),
+}
+
 /// How far a run has come, in case it fails.
 #[derive(Default)]
 struct Progress {
+    /// The time that the whole run has.
+    limit: Duration,
     waits_for: Option<&'static str>,
+    /// Why TLS has failed at one address. That says more than the silence or the refusal of the other addresses.
+    failed_handshake: Option<anyhow::Error>,
+    /// Of the first connection with TLS.
+    certificate: Option<Certificate>,
     /// Whether the service has answered with a redirect, and the check only looks behind it. A failure there is degraded.
     is_behind_redirect: bool,
 }
@@ -181,7 +217,7 @@ impl Check {
         loop {
             let _ = timeout_at(due_at, self.run_now.notified()).await;
             let began = Instant::now();
-            let (status, output) = self.find().await;
+            let (status, output) = self.find(&node).await;
             let output = output.replace(char::is_control, " ");
             let output = shortened(output.trim(), OUTPUT_BYTES);
             if status != std::mem::replace(&mut was, status) {
@@ -203,21 +239,36 @@ impl Check {
         }
     }
 
-    async fn find(&mut self) -> Finding {
-        let (limit, mut progress) = (self.settings.timeout, Progress::default());
+    async fn find(&mut self, node: &Node) -> Finding {
+        let limit = self.settings.timeout;
+        let mut progress = Progress {
+            limit,
+            ..Progress::default()
+        };
         let found = timeout(limit, self.probe(&mut progress)).await;
         let found = found.unwrap_or_else(|_| {
             let waiting = progress.waits_for.map(|what| format!(": still waiting for {what}"));
-            Err(anyhow!(
-                "no result within {} ms{}",
-                limit.as_millis(),
-                waiting.unwrap_or_default()
-            ))
+            Err(progress.failed_handshake.take().unwrap_or_else(|| {
+                anyhow!(
+                    "no result within {} ms{}",
+                    limit.as_millis(),
+                    waiting.unwrap_or_default()
+                )
+            }))
         });
         let (status, words) = found.unwrap_or_else(|err| match progress.is_behind_redirect {
             true => (ServiceStatus::Degraded, format!("behind a redirect: {err:#}")),
             false => (ServiceStatus::Unhealthy, format!("{err:#}")),
         });
+        let is_healthy_site = status == ServiceStatus::Healthy && matches!(self.target, Target::Probe(Probe::Http(_)));
+        if progress.certificate.is_some() || is_healthy_site {
+            self.certificates
+                .get_or_insert_default()
+                .on_answer(progress.certificate, node.uptime());
+        }
+        if let Some(certificates) = &self.certificates {
+            certificates.report(node, &self.name, self.settings.options());
+        }
         match status {
             ServiceStatus::Degraded if self.settings.options().degraded_is_unhealthy => {
                 (ServiceStatus::Unhealthy, words)
@@ -228,8 +279,8 @@ impl Check {
 
     async fn probe(&mut self, progress: &mut Progress) -> anyhow::Result<Finding> {
         let (options, tls, blocking) = (self.settings.options(), &*self.tls, &mut self.blocking);
-        match &self.probe {
-            Probe::Http(url) => {
+        match &mut self.target {
+            Target::Probe(Probe::Http(url)) => {
                 HttpRun {
                     url,
                     options,
@@ -240,12 +291,19 @@ impl Check {
                 .run()
                 .await
             }
-            Probe::Tcp(address) => {
-                let connected = network::connect(address, blocking, progress).await;
+            Target::Probe(Probe::Tcp(address)) => {
+                let connected = network::connect(address, blocking, progress, |_| async { Ok(()) }).await;
                 connected.with_context(|| format!("no connection with {address}"))?;
                 Ok((ServiceStatus::Healthy, format!("connected to {address}")))
             }
-            Probe::Command(program, arguments) => command::execute(&self.processes, program, arguments).await,
+            Target::Probe(Probe::Command(program, arguments)) => {
+                command::execute(&self.processes, program, arguments).await
+            }
+            Target::Unit(name, history) => {
+                progress.waits_for = Some("systemd");
+                let unit = Properties::of_unit(name).await?;
+                Ok(history.judge(name, &unit, since_boot()))
+            }
         }
     }
 }

@@ -3,10 +3,12 @@
 
 use anyhow::Context;
 use bellwether::audit::Change;
-use bellwether::{Config, Node};
+use bellwether::{Config, ConfigError, Node};
 use bellwether_gateway::Reloaded;
 use bellwether_message::Timestamp;
 use bellwether_outside::Endpoints;
+use bellwether_problems::{Kind, Problem};
+use bellwether_text::shortened;
 use serde_json::{Map, Value, json};
 
 use super::certificate_watch::CertificateWatch;
@@ -17,6 +19,7 @@ use super::{SERVING, log_warnings};
 use crate::commands::doctor::first_to_expire;
 use crate::failure::Failure;
 use crate::logging;
+use crate::output::printable;
 use crate::settings::Settings;
 use crate::systemd::Systemd;
 
@@ -25,6 +28,8 @@ const ENDPOINTS: &str = "endpoints";
 /// Name under which a reload reports the secrets. It is not a configuration key, since they come from a file of their
 /// own or the environment.
 const SECRETS: &str = "secrets";
+/// Part of an error that fits the title of an alert beside the remedy.
+const REASON_BYTES: usize = 240;
 
 /// The configuration in force, its sources, and everything that it applies to.
 pub(super) struct Reloader {
@@ -54,9 +59,9 @@ impl Reloader {
         self.systemd.reloading();
         let read = self.read().await;
         let before = shown_settings(&self.current);
-        let reloaded = read
-            .and_then(|new_config| self.apply(new_config))
-            .map_err(|err| format!("{err:#}"));
+        let reloaded = read.and_then(|new_config| self.apply(new_config));
+        self.report(reloaded.as_ref().err());
+        let reloaded = reloaded.map_err(|err| format!("{err:#}"));
         match &reloaded {
             Ok(reloaded) => {
                 self.systemd.ready(SERVING).await;
@@ -81,6 +86,47 @@ impl Reloader {
             }
         }
         reloaded
+    }
+
+    /// Raises or ends the alert about a refused reload. The sender of a signal learns nothing of the refusal.
+    fn report(&self, refusal: Option<&anyhow::Error>) {
+        let (keeper, host) = (self.node.keeper(), self.node.id());
+        let problem = |words: String| Problem::new(Kind::ReloadRefused, host, words).context(json!({"node": host}));
+        let Some(err) = refusal else {
+            return keeper.end(problem(format!("{host} has reloaded its configuration")));
+        };
+        let reason = self.public_reason(err).unwrap_or_else(|| "see its log".to_owned());
+        let reason = printable(shortened(&reason, REASON_BYTES));
+        let refused = problem(format!(
+            "{host} has refused to reload its configuration: {reason}. To do: on {host}, correct what `bellwether reload` or \
+             the node's log names, and reload again"
+        ));
+        keeper.hold_anew_if_differs("reason", refused.context(json!({"reason": reason})));
+    }
+
+    /// What an alert may say of an error. Alerts leave the host, and most errors can quote a value,
+    /// which may be a password. Of these errors, only the place is told.
+    fn public_reason(&self, err: &anyhow::Error) -> Option<String> {
+        match err.downcast_ref::<ConfigError>() {
+            Some(ConfigError::UnknownKey { file, line, key, .. }) => {
+                return Some(format!("{}:{line}: unknown key `{key}`", file.display()));
+            }
+            Some(err @ (ConfigError::OutOfRange { .. } | ConfigError::Unreadable { .. })) => {
+                return Some(err.to_string());
+            }
+            _ => {}
+        }
+        let (words, file) = (format!("{err:#}"), format!("{}:", self.settings.file()?.display()));
+        let line: usize = words.split_once(&file)?.1.split(':').next()?.parse().ok()?;
+        Some(format!("see {file}{line}"))
+    }
+
+    /// Ends the alerts about an earlier configuration: a node that has started has accepted its settings. Call it at intervals.
+    pub(super) fn end_former_alerts(&self) {
+        self.node
+            .keeper()
+            .end_where(Kind::ReloadRefused, |alert| !alert.is_of_this_epoch);
+        self.checks.end_former_alerts();
     }
 
     /// Waits until the certificate in force may have been replaced on disk. Cancel safe.

@@ -1,6 +1,7 @@
 //! The check that requests a URL. Its words name no path, header or body, since these may be secret.
 
 use anyhow::{Context, bail, ensure};
+use bellwether::Timestamp;
 use bellwether::config::CheckOptions;
 use bellwether::config::endpoint::Url;
 use bellwether::services::ServiceStatus::{Degraded, Healthy, Unhealthy};
@@ -13,6 +14,7 @@ use hyper::header::{
 use hyper::{HeaderMap, Request, Response};
 
 use super::blocking::Blocking;
+use super::certificate::Certificate;
 use super::network::{connect, explain};
 use super::{Finding, Progress};
 
@@ -122,19 +124,26 @@ impl HttpRun<'_> {
     }
 
     async fn open(&mut self, url: &Url) -> anyhow::Result<HttpConnection> {
-        let socket = connect(&format!("{}:{}", url.host(), url.port()), self.blocking, self.progress).await?;
         let name = self
             .options
             .tls_server_name
             .as_deref()
             .filter(|_| url.host() == self.url.host());
         let name = name.unwrap_or(url.host());
-        self.progress.waits_for = Some("the TLS handshake");
-        let dialler = match url.is_tls() {
-            true => Dialler::default().with_tls(self.tls, name),
-            false => Dialler::default(),
+        let (tls, address) = (self.tls, format!("{}:{}", url.host(), url.port()));
+        let handshake = |socket| async move {
+            let dialler = match url.is_tls() {
+                true => Dialler::default().with_tls(tls, name),
+                false => Dialler::default(),
+            };
+            dialler.open(socket).await.map_err(|err| explain(err, name))
         };
-        dialler.open(socket).await.map_err(|err| explain(err, name))
+        let connection = connect(&address, self.blocking, self.progress, handshake).await?;
+        if self.progress.certificate.is_none() {
+            let site = format!("{name}:{}", url.port());
+            self.progress.certificate = Certificate::of(site, connection.certificates(), Timestamp::now());
+        }
+        Ok(connection)
     }
 
     /// Reads the beginning of a body, or up to the expected text.
