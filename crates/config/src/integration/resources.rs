@@ -65,6 +65,7 @@ impl Config {
     pub fn watching_its_host(mut self) -> Self {
         self.integration.report_mounts |= self.origins.exactly("reporters.mounts").is_none();
         self.integration.report_units |= self.origins.exactly("reporters.units").is_none();
+        self.integration.checked_units = self.checked_units().into_iter().collect();
         self
     }
 
