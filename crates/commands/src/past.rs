@@ -1,5 +1,7 @@
 //! Past times as people type them: `8h`, `22:00`, `yesterday`, `2026-12-23`. Times without an offset are local.
 
+use std::time::Duration;
+
 use bellwether_client::Beginning;
 use bellwether_message::Timestamp;
 use bellwether_text::quantity;
@@ -11,6 +13,8 @@ use jiff::tz::TimeZone;
 use crate::arguments;
 use crate::failure::Failure;
 
+/// A planned time of day that has passed for longer is nearer to its next occurrence, and means that.
+const MAX_LATE: Duration = Duration::from_hours(12);
 /// What can be typed, for errors.
 const FORMS: &str = "write how long ago, such as `8h`, or a time: `22:00`, `yesterday`, `2026-12-23` or \
                      `2026-12-23 22:00`, which are local, or `2026-12-23T22:00:00Z`";
@@ -125,17 +129,19 @@ fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     }
 }
 
-/// Reads the start of something that is planned.
-pub(crate) fn coming(text: &str) -> Result<Timestamp, String> {
+/// Reads the start of something that is planned, and `lasts` for some time.
+pub(crate) fn coming(text: &str, lasts: Duration) -> Result<Timestamp, String> {
     let forms = "write a time such as `22:00` or `2027-01-09 22:00`, or the time until then, such as `2h`";
-    parse_coming(text.trim(), &local(Timestamp::now())).ok_or_else(|| forms.to_owned())
+    parse_coming(text.trim(), lasts, &local(Timestamp::now())).ok_or_else(|| forms.to_owned())
 }
 
-/// A time of day whose minute has passed today is taken from tomorrow.
-fn parse_coming(text: &str, now: &Zoned) -> Option<Timestamp> {
+/// A time of day is the next that clocks show, unless what was planned for the last is still going on.
+fn parse_coming(text: &str, lasts: Duration, now: &Zoned) -> Option<Timestamp> {
     let present = timestamp(now);
-    let today = on_date(now.date(), text, now).filter(|time| present.since(*time).as_secs() < 60);
-    today
+    let late_by_up_to = lasts.clamp(Duration::from_mins(1), MAX_LATE);
+    at_time_of_day(text, now)
+        .filter(|last| present.since(*last) < late_by_up_to)
+        .or_else(|| on_date(now.date(), text, now).filter(|time| *time > present))
         .or((text == "now").then_some(present))
         .or_else(|| {
             on_date(
@@ -208,7 +214,26 @@ mod tests {
             ("2027-01-09T22:00:00Z", "2027-01-09T22:00:00Z"),
             ("soon", ""),
         ] {
-            assert_eq!(parse_coming(text, &now()), expected.parse().ok(), "{text}");
+            assert_eq!(
+                parse_coming(text, Duration::ZERO, &now()),
+                expected.parse().ok(),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn planned_work_that_is_going_on_has_begun_in_the_past() {
+        for (text, hours, expected) in [
+            ("8:57", 2, "2026-12-24T07:57:00Z"),
+            ("7:00", 2, "2026-12-25T06:00:00Z"),
+            ("tomorrow 8:57", 2, "2026-12-25T07:57:00Z"),
+            ("23:00", 11, "2026-12-23T22:00:00Z"),
+            ("23:00", 10, "2026-12-24T22:00:00Z"),
+            ("10:00", 48, "2026-12-24T09:00:00Z"),
+        ] {
+            let begins = parse_coming(text, Duration::from_hours(hours), &now());
+            assert_eq!(begins, expected.parse().ok(), "{text} for {hours} h");
         }
     }
 

@@ -53,8 +53,8 @@ struct Add {
     #[arg(long = "for", value_name = "DURATION", value_parser = duration::parse)]
     duration: Duration,
     /// When it begins: `22:00`, `2027-01-09 22:00`, or after a time such as `2h` [default: now]
-    #[arg(long, value_name = "TIME", value_parser = coming)]
-    from: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = beginning)]
+    from: Option<String>,
     /// Why, for others who see the silence
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reason: String,
@@ -99,7 +99,11 @@ impl Add {
         (select.tags, select.keys) = (self.select.tags, self.select.keys);
         select.check().map_err(arguments::error)?;
         let mut new = NewSilence::new(select, self.duration, self.reason);
-        new.starts_at = self.from;
+        new.starts_at = self
+            .from
+            .map(|text| coming(&text, self.duration))
+            .transpose()
+            .map_err(arguments::error)?;
         block_on(async {
             let change = node.connect().await?.add_silence(&new).await?;
             let silence = &change.silence;
@@ -114,6 +118,11 @@ impl Add {
             print_change(node, &change, &silence.id)
         })
     }
+}
+
+/// Only checks the form: the day that a time means depends on `--for`.
+fn beginning(text: &str) -> Result<String, String> {
+    coming(text, Duration::ZERO).map(|_| text.to_owned())
 }
 
 fn list(node: &NodeOptions, path: &str) -> Result<(), Failure> {
