@@ -17,6 +17,7 @@
 mod health_report;
 mod metadata;
 mod selection;
+mod slips;
 
 use bellwether_message::{DEFAULT_EVENT, Severity, Timestamp, named};
 use serde_json::Value;
@@ -26,6 +27,8 @@ use self::metadata::Metadata;
 pub(crate) use self::metadata::as_text;
 use self::selection::BY_SEVERITY;
 pub use self::selection::{SeveritySelection, named_severity_topic, severity_topic, severity_topics};
+#[doc(hidden)]
+pub use self::slips::{fields, look_alike_warning};
 use crate::families::alerts::AlertSeverity;
 use crate::field::Object;
 use crate::word::Word;

@@ -235,6 +235,7 @@ impl Outcomes {
                 confirmed: answer.confirmed,
                 required: answer.required,
                 peers: answer.peers,
+                warning: answer.warning,
             }
             .into_result(),
             (None, Some(_)) => Err(refusal().into()),
@@ -263,6 +264,7 @@ pub(crate) struct AnswerLine {
     confirmed: usize,
     required: usize,
     peers: Vec<PeerOutcome>,
+    warning: Option<String>,
     line: Option<u64>,
     pub(crate) error: String,
     pub(crate) reason: String,

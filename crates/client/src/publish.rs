@@ -37,6 +37,9 @@ pub struct Published {
     /// The outcome at each peer that wanted the message, if confirmations were requested.
     #[serde(default)]
     pub peers: Vec<PeerOutcome>,
+    /// Says why a message that looks like an alert raises none.
+    #[serde(default)]
+    pub warning: Option<String>,
 }
 
 impl Published {

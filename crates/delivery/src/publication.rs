@@ -1,5 +1,6 @@
 //! A message that a client publishes, whatever protocol and format it used.
 
+use bellwether::catalogue::alert::look_alike_warning;
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
@@ -123,7 +124,8 @@ impl Publication {
         session: &Session,
     ) -> Result<PublishReceipt, Refusal> {
         let change = node.change_by(self.instance, &self.draft);
-        let receipt = self.publish_searched(searched, node, session).await?;
+        let mut receipt = self.publish_searched(searched, node, session).await?;
+        receipt.warning = look_alike_warning(self.instance, &self.draft);
         if let Some(change) = change.filter(|_| !receipt.duplicate) {
             node.audit(session.caller().name(), *change);
         }

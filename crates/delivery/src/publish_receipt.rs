@@ -22,6 +22,9 @@ pub struct PublishReceipt {
     /// Whether an earlier attempt had published the message, so that this attempt did nothing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
+    /// Says why a message that looks like an alert raises none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<&'static str>,
     /// Whether the publisher knows that everything it asked for has happened. False if peers have not confirmed in
     /// time, and with [`Confirm::None`](bellwether::Confirm::None).
     #[serde(skip)]

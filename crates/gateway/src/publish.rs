@@ -91,9 +91,9 @@ list_routes! {
     /// body application/cloudevents+json CloudEvent
     /// 200 Published|PublishedRecords - published and confirmed as requested
     /// 202 Published|PublishedLater|PublishedRecords - published, but not confirmed as requested; or published later
-    /// PublishedRecords = {published failed excluded: count, errors: {record: count, error reason: text}[]}
-    /// Published = {id: text, duplicate?: boolean, confirmed? required?: count, peers?: {node outcome: text}[]}
-    /// PublishedLater = {later: text (1767225600000-17), due: time, duplicate?: boolean}
+    /// PublishedRecords = {published failed excluded: count, errors: {record: count, error reason: text}[], warning?: text}
+    /// Published = {id: text, duplicate?: boolean, confirmed? required?: count, peers?: {node outcome: text}[], warning?: text}
+    /// PublishedLater = {later: text (1767225600000-17), due: time, duplicate?: boolean, warning?: text}
     /// CloudEvent = {specversion: '1.0', id: text<256>, source: text<256> (/shop/orders), type: text<128>,
     ///   subject?: text (orders:new), time?: time, datacontenttype? dataschema? data_base64?: text,
     ///   instance?: Instance, data?: any, not data data_base64}

@@ -45,6 +45,9 @@ pub(crate) struct Tally {
     /// Log entries that a published filter leaves out.
     excluded: u64,
     errors: Vec<Failed>,
+    /// The first warning about a record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
     #[serde(skip)]
     is_unconfirmed: bool,
 }
@@ -255,6 +258,7 @@ impl Tally {
         match outcome {
             Ok(receipt) => {
                 self.published += 1;
+                self.warning = self.warning.or(receipt.warning);
                 self.is_unconfirmed |= !receipt.is_confirmed;
             }
             Err(refusal) if refusal.reason() == Reason::Excluded => self.excluded += 1,

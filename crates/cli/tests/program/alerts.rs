@@ -174,3 +174,22 @@ fn a_reload_is_on_audit_with_the_old_and_new_values() {
     });
     assert_eq!(record["payload"]["changes"], expected);
 }
+
+#[test]
+fn a_message_that_only_looks_like_an_alert_is_published_with_one_warning() {
+    let (node, lines) = (RunningNode::start(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&lines, "{\"message\":\"m\"}\nfull\nfull\n").unwrap();
+    for (rest, warnings) in [
+        ("full".to_owned(), 1),
+        (format!("--lines {}", lines.path().display()), 1),
+        ("full --event critical_alert".to_owned(), 0),
+    ] {
+        let run = node.run(&words(&format!("pub alerts system_alerts:critical {rest}")));
+        assert_eq!(
+            run.stderr.matches("raises no alert").count(),
+            warnings,
+            "{}",
+            run.stderr
+        );
+    }
+}

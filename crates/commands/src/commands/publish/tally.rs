@@ -4,7 +4,7 @@ use bellwether_client::PublishError;
 use bellwether_message::MAX_PAYLOAD_BYTES;
 use serde::Serialize;
 
-use crate::failure::{Failure, print_stderr};
+use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output::{self, Format};
 
 /// Failed lines that are reported individually; further ones are only counted.
@@ -33,6 +33,9 @@ pub(super) struct Tally {
     /// Whether text in another encoding was reported.
     #[serde(skip)]
     has_warned: bool,
+    /// Whether a warning of the node was printed.
+    #[serde(skip)]
+    has_node_warned: bool,
 }
 
 impl Tally {
@@ -73,6 +76,14 @@ impl Tally {
         if !std::mem::replace(&mut self.has_warned, true) {
             let line = self.published + self.failed + index + 1;
             print_stderr(format_args!("line {line} is {PUBLISHED_AS_BYTES}"));
+        }
+    }
+
+    /// Prints the node's warning about the next line, unless an earlier line had a warning.
+    pub(super) fn warn_once(&mut self, warning: Option<&str>) {
+        if let Some(warning) = warning.filter(|_| !self.has_node_warned) {
+            self.has_node_warned = true;
+            print_warnings([format!("line {}: {warning}", self.published + self.failed + 1)]);
         }
     }
 
