@@ -7,11 +7,13 @@
 //! | about a host, such as its loss or its disk | that host | for a route, all services of the host; for a silence, none |
 //! | about the loss of several hosts, or a cut | the hosts that are missing | likewise |
 //! | of a service that was shut down with its hosts | these hosts | that service |
+//! | of Prometheus | the member that its label `node` or `instance` means | its label `service`, or else as for a host |
 //! | about the mesh, such as a stream | none: any node may have reported it | none |
 //!
 //! So the people of a service are called when its host fails, also while the service is silenced.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bellwether_catalogue::alert::{PROMETHEUS, is_one_for_all_nodes};
@@ -73,6 +75,8 @@ pub struct Paging {
     pub(crate) profiles: Arc<BTreeMap<String, Profile>>,
     /// The hosts for which an alert stands without listing them as its nodes, by its key.
     pub(crate) stands_for: BTreeMap<String, BTreeSet<String>>,
+    /// The addresses of the members, also of the absent members, by name.
+    pub(crate) members: BTreeMap<String, IpAddr>,
 }
 
 impl Paging {
@@ -81,13 +85,18 @@ impl Paging {
         if self.silences.is_empty() && route.is_empty() {
             return Verdict::Page;
         }
-        let (scope, service) = (Scope::of(alert), service_of(alert));
+        let (member, service) = (self.member_of(alert), service_of(alert));
+        let scope = member.map_or_else(|| Scope::of(alert), |_| Scope::Host);
         let mut verdict = Verdict::NotRouted;
-        for host in self.hosts(alert, node, scope) {
+        for named in self.hosts(alert, node, scope) {
+            let host = member.or(named);
             let mut tags = self.tags_of(host, node);
             tags.extend(texts(alert.context.get("labels")));
             let matches = |select: &Selector| {
-                select.matches_key(&alert.key) && select.matches_host(host) && select.matches_tags(&tags)
+                let names = [host, named, label(alert, "node")];
+                select.matches_key(&alert.key)
+                    && names.into_iter().any(|name| select.matches_host(name))
+                    && select.matches_tags(&tags)
             };
             let has_service = match (scope, service, host.and_then(|host| self.profile(host))) {
                 (Scope::Host | Scope::Losses(_), None, Some(profile)) => {
@@ -152,6 +161,32 @@ impl Paging {
         }
     }
 
+    /// The member that an alert of Prometheus is about.
+    fn member_of(&self, alert: &AlertView) -> Option<&str> {
+        ["node", "instance"]
+            .into_iter()
+            .find_map(|name| self.member_at(label(alert, name)?))
+    }
+
+    /// The member that a target means, such as `db-1`, `db-1.example.com:9100` or `10.0.0.3:9100`. An address that several
+    /// members have means none of them.
+    fn member_at(&self, target: &str) -> Option<&str> {
+        let with_port = target.parse::<SocketAddr>().map(|address| address.ip());
+        if let Ok(address) = with_port.or_else(|_| target.trim_matches(['[', ']']).parse::<IpAddr>()) {
+            let mut there = self
+                .members
+                .iter()
+                .filter(|(_, known)| **known == address.to_canonical());
+            return there
+                .next()
+                .filter(|_| there.next().is_none())
+                .map(|(name, _)| name.as_str());
+        }
+        let name = target.split(':').next()?.to_ascii_lowercase();
+        let mut names = std::iter::successors(Some(name.as_str()), |name| Some(name.rsplit_once('.')?.0));
+        names.find_map(|name| Some(self.members.get_key_value(name)?.0.as_str()))
+    }
+
     /// Nodes of release 0.4.0 have no profile, but put their tags into their own alerts.
     fn tags_of(&self, host: Option<&str>, node: &AffectedNode) -> Tags {
         match host.and_then(|host| self.profile(host)) {
@@ -206,6 +241,12 @@ fn service_of(alert: &AlertView) -> Option<&str> {
     named
         .or(of_key.map(|(_, service)| service))
         .or_else(|| alert.context.get("labels")?.get("service")?.as_str())
+}
+
+/// A label of an alert of Prometheus.
+fn label<'a>(alert: &'a AlertView, name: &str) -> Option<&'a str> {
+    let labels = alert.context.get("labels").filter(|_| alert.source == PROMETHEUS)?;
+    labels.get(name)?.as_str()
 }
 
 /// The texts in a JSON object.

@@ -7,6 +7,7 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::Value;
 
 use super::{Keeper, blames_others};
+use crate::context::LivingMembers;
 use crate::rules::alert_book::Ongoing;
 use crate::rules::keeping::Cause;
 
@@ -41,8 +42,9 @@ impl Keeper {
         };
         let cause = match kind {
             Kind::NodeFailure => {
-                let (book, key) = (alerts.book.lock(), kind.key(node.as_str()));
-                book.ongoing_of(&key).next().as_ref().map(paged)
+                let key = kind.key(node.as_str());
+                let failure = alerts.book.lock().ongoing_of(&key).next().as_ref().map(paged);
+                failure.or_else(|| self.planned_absence(node))
             }
             // One alert stands for several missing links, and need not name this node.
             Kind::LinkMissing if self.is_unlinked(node) => first(&|_| true).or(Some(Cause::Pending)),
@@ -57,6 +59,12 @@ impl Keeper {
             _ => None,
         };
         cause.unwrap_or_default()
+    }
+
+    /// A stop pages nobody, so what follows from it has to, unless a silence shows that somebody knows of the stop.
+    fn planned_absence(&self, node: &NodeId) -> Option<Cause> {
+        let is_planned = self.node.is_host_silenced(node.as_str()) && !LivingMembers::of(&self.node).has_node(node);
+        is_planned.then(|| Cause::Paged(Kind::NodeStopped.key(node.as_str())))
     }
 
     /// Whether a node runs, as its gossip shows, and lacks a link with this node.

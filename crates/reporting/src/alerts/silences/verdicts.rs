@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS};
-use bellwether_mesh::RegisterState;
+use bellwether_mesh::{Life, Mesh, RegisterState};
 use bellwether_message::Digest;
-use bellwether_message::views::SilenceState;
+use bellwether_message::views::{Silence, SilenceState};
 
 use crate::alerts::{AlertView, AlertsPart};
 use crate::rules::alert_book::{AlertBook, Ongoing};
@@ -15,6 +15,13 @@ use crate::rules::paging::Paging;
 impl AlertsPart {
     pub(crate) fn paging(&self) -> Paging {
         let (stands_for, now) = (self.stands_for(), self.mesh_time());
+        let lives = self
+            .mesh()
+            .into_iter()
+            .flat_map(Mesh::lives)
+            .filter(|member| member.life != Life::Forgotten);
+        let members =
+            BTreeMap::from_iter(lives.map(|member| (member.node.to_string(), member.address.ip().to_canonical())));
         let known = self.uses.read();
         let holding = known
             .silences
@@ -30,12 +37,30 @@ impl AlertsPart {
         {
             version.text(name);
         }
+        for (name, address) in &members {
+            version.text(name);
+            version.text(&address.to_string());
+        }
         Paging {
             version: version.value(),
             silences,
             profiles: known.profiles.clone(),
             stands_for,
+            members,
         }
+    }
+
+    /// Whether a silence holds for a host as a whole, and not only for some of its services or alerts.
+    pub(crate) fn is_host_silenced(&self, host: &str) -> bool {
+        let (now, known) = (self.mesh_time(), self.uses.read());
+        known.silences.iter().any(|silence @ Silence { select, .. }| {
+            let profile = known.profiles.get(host);
+            silence.state_at(now) == SilenceState::Active
+                && select.services.is_empty()
+                && select.keys.is_empty()
+                && select.matches_host(Some(host))
+                && profile.map_or(select.tags.is_empty(), |profile| select.matches_tags(&profile.tags))
+        })
     }
 
     /// The context of an alert about several lost hosts names only those that were lost when it was raised.

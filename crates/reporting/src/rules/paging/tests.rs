@@ -100,6 +100,7 @@ fn with_verdict(verdict: &Verdict, silenced: Option<Selector>, route: &Selector)
     };
     let paging = Paging {
         version: 0,
+        members: BTreeMap::new(),
         silences: Vec::from_iter(silenced.map(silence)),
         profiles: Arc::new(serde_json::from_value(profiles).unwrap()),
         stands_for: serde_json::from_value(json!({"nodes_lost:mesh": ["b", "c"], "payout": ["a", "b"]})).unwrap(),
@@ -184,5 +185,38 @@ fn a_degraded_service_is_selected_by_name_host_and_tag() {
             Paging::default().verdict(&degraded, &degraded.nodes[0], &select),
             expected
         );
+    }
+}
+
+#[test]
+fn an_alert_of_prometheus_finds_its_member_by_label_name_or_address() {
+    let members = json!({"a": "10.0.0.1", "b": "fd00::2", "a.far": "10.0.0.3", "twin": "10.0.0.3"});
+    let profiles = json!({"a": {"tags": {"role": "db"}, "services": ["db"]}});
+    let paging = Paging {
+        members: serde_json::from_value(members).unwrap(),
+        profiles: Arc::new(serde_json::from_value(profiles).unwrap()),
+        ..Paging::default()
+    };
+    for (node, instance, member) in [
+        (Some("a"), "192.0.2.1:7480", Some("a")),
+        (Some("b"), "10.0.0.1:8080", Some("b")),
+        (Some("rabbit@x"), "10.0.0.1:15692", Some("a")),
+        (None, "10.0.0.1", Some("a")),
+        (None, "[fd00::2]:9100", Some("b")),
+        (None, "A.example.com:9100", Some("a")),
+        (None, "a.far.example.com", Some("a.far")),
+        (None, "10.0.0.3:9100", None),
+        (None, "10.0.0.11:9100", None),
+        (None, "ab:9100", None),
+        (None, "https://a.example.com/", None),
+    ] {
+        let context = json!({"node": instance, "labels": {"node": node, "instance": instance}});
+        let alert = alert("prometheus:Load:1", instance, &context);
+        assert_eq!(paging.member_of(&alert), member, "{instance}");
+        let takes = |select: Selector| paging.verdict(&alert, &alert.nodes[0], &select) == Verdict::Page;
+        let all = Selector::default;
+        assert!(takes(all().host(instance)), "{instance}");
+        let taken = [all().host("a"), all().tag("role", "db"), all().service("db")].map(takes);
+        assert_eq!(taken, [member == Some("a"); 3], "{instance}");
     }
 }
