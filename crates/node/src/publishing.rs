@@ -137,8 +137,8 @@ impl Node {
         wakeups: &mut Wakeups,
     ) -> (Range<u64>, Result<(), PublishError>) {
         self.event_types().name_version(instance, draft);
-        // Metrics, log entries and messages of event types are read here, too.
-        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging)
+        // Metrics, log entries, alerts and messages of event types are read here, too.
+        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging | Instance::Alerts)
             || self.event_types().of(instance, draft).is_some();
         if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
             return self.broker().publish_many(instance, draft, payloads, wakeups);
@@ -183,7 +183,14 @@ impl Node {
             let _ = draft.to_mut().headers.push(IDEMPOTENCY_KEY, key);
         }
         ReportingNode::admit_log_entry(self.reporting(), instance, &draft)?;
-        let seq = self.spans().publish((instance, self.epoch()), &draft, publish)?;
+        let seq = self
+            .spans()
+            .publish((instance, self.epoch()), &draft, publish)
+            .inspect_err(|not_published| {
+                if let NotPublished::Refused(err) = &**not_published {
+                    ReportingNode::on_refused(self.reporting(), instance, &draft, err);
+                }
+            })?;
         ReportingNode::on_published(self.reporting(), instance, &draft, seq);
         Ok(seq)
     }

@@ -23,7 +23,7 @@ use bellwether_problems::Kind;
 use tokio::time::Instant;
 
 use self::collection::apply_own;
-pub(crate) use self::collection::run;
+pub(crate) use self::collection::{apply_unstored, run};
 use self::keeper::Kept;
 pub(crate) use self::keeper::{Audience, NODE_RECOVERED};
 #[doc(hidden)]
@@ -41,6 +41,9 @@ pub use crate::rules::silences::SilenceError;
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
 /// of them, so without a budget, the alerts about an overload would add to it.
 const SHARING: Budget = Budget::new(Duration::from_millis(10), 0);
+/// Records of alerts that the disk has refused, which a node sends at once: as many as one request of Prometheus has, then ten
+/// in a second. Further records follow when the nodes compare their digests.
+const SHARING_UNSTORED: Budget = Budget::new(Duration::from_millis(100), 256);
 
 /// The alerts known to a node, collected from the instance `alerts` of the whole mesh. Collection begins when the
 /// integration is first enabled, and includes earlier alerts that other nodes know or still keep.
@@ -61,6 +64,7 @@ pub(crate) struct AlertsState {
     /// Locked before `book`.
     own: Mutex<OwnMessages>,
     sharing: Mutex<Budget>,
+    sharing_unstored: Mutex<Budget>,
     /// Locked before `book`.
     merged: Mutex<MergedHosts>,
     /// What the [`Keeper`] knows. Locked before `own`.
@@ -88,6 +92,7 @@ impl AlertsState {
             book: Mutex::new(AlertBook::new(book_settings(alerting))),
             own: Mutex::default(),
             sharing: Mutex::new(SHARING),
+            sharing_unstored: Mutex::new(SHARING_UNSTORED),
             kept: Mutex::default(),
             merged: Mutex::default(),
             are_collected: alerting.enabled,
@@ -119,6 +124,11 @@ impl AlertsState {
     pub(crate) fn of_type<T>(&self, alert_type: &str, read: impl Fn(Ongoing<'_>) -> Option<T>) -> Vec<T> {
         let (book, prefix) = (self.book.lock(), key(alert_type, ""));
         book.ongoing_from(&prefix).filter_map(read).collect()
+    }
+
+    /// The alerts of a kind that are not over on some host that `is_meant`.
+    pub(crate) fn failing_on(&self, kind: Kind, is_meant: impl Fn(&str) -> bool) -> Vec<AlertView> {
+        self.book.lock().failing_on(kind, is_meant)
     }
 
     /// Everything that this node knows, for others.

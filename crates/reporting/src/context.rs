@@ -72,6 +72,9 @@ pub(crate) trait AllParts: Send + Sync {
     /// Applies a message that this node has published to the node itself.
     fn on_published(&self, instance: Instance, draft: &Draft, seq: u64);
 
+    /// Keeps an alert that the disk has refused.
+    fn on_refused(&self, instance: Instance, draft: &Draft, err: &PublishError);
+
     /// Sends records to the other nodes.
     fn share(&self, mesh: &Mesh, records: Parts);
 }
@@ -168,7 +171,9 @@ impl Context {
     /// Publishes a report without asking the log filters.
     pub(crate) fn publish_admitted(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
         let (parts, draft) = (self.parts()?, canonical_draft(instance, draft));
-        let id = self.publish_traced(instance, &draft)?;
+        let id = self
+            .publish_traced(instance, &draft)
+            .inspect_err(|err| parts.on_refused(instance, &draft, err))?;
         parts.on_published(instance, &draft, id.seq);
         Ok(id)
     }

@@ -231,10 +231,9 @@ impl Integration {
                 return Ok(self.node.publish_traced(instance, &canonical_draft(instance, &draft))?);
             }
             if self.is_for_own_alerts {
-                return Ok(self
-                    .node
-                    .broker()
-                    .publish_despite_disk(instance, &canonical_draft(instance, &draft))?);
+                let (parts, draft) = (self.node.parts()?, canonical_draft(instance, &draft));
+                let published = self.node.broker().publish_despite_disk(instance, &draft);
+                return Ok(published.inspect_err(|err| parts.on_refused(instance, &draft, err))?);
             }
             Ok(self.node.publish(instance, &draft)?)
         });

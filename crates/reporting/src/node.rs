@@ -163,6 +163,13 @@ impl ReportingNode {
     pub fn on_published(node: &Self, instance: Instance, draft: &Draft, seq: u64) {
         node.state.on_published(instance, draft, seq);
     }
+
+    /// Raises or ends the alert of a message that the disk has refused. The draft has its canonical topic.
+    #[doc(hidden)]
+    #[cold]
+    pub fn on_refused(node: &Self, instance: Instance, draft: &Draft, err: &PublishError) {
+        node.state.on_refused(instance, draft, err);
+    }
 }
 
 impl State {
@@ -217,6 +224,13 @@ impl AllParts for State {
             }
             Instance::Logging => self.logs.apply_log_filter(draft, seq),
             _ => {}
+        }
+    }
+
+    fn on_refused(&self, instance: Instance, draft: &Draft, err: &PublishError) {
+        if instance == Instance::Alerts && matches!(err, PublishError::Storage(_)) {
+            let changed = alerts::apply_unstored(&self.alerts, draft);
+            self.context.share_now(agreement::ALERTS, changed);
         }
     }
 

@@ -216,3 +216,33 @@ async fn an_invalid_acknowledgement_is_refused_with_its_fields() {
     assert_eq!(server.published(Instance::Alerts), before);
     assert_eq!(server.node.alerts().open().len(), 1);
 }
+
+#[tokio::test]
+async fn a_critical_alert_is_always_raised_and_a_look_alike_gets_a_warning() {
+    let server = server_with_alerts(&[]).await;
+    let mut client = server.client().await;
+    let (broken, long_id) = (
+        r#"{"message":"no "shop""}"#,
+        json!({"message": "m", "alert_id": "7".repeat(129)}),
+    );
+    for content_type in ["text/plain", "application/x-ndjson"] {
+        let answer = client
+            .post("/v1/publish/alerts/t?event=system_alert", content_type, broken)
+            .await
+            .json();
+        assert!(
+            answer["warning"].as_str().unwrap().contains("raises no alert"),
+            "{answer}"
+        );
+    }
+    for payload in [broken.to_owned(), long_id.to_string()] {
+        let answer = client
+            .post("/v1/publish/alerts/t?event=critical_alert", "text/plain", payload)
+            .await
+            .json();
+        assert_eq!(answer.get("warning"), None);
+    }
+    until("the node knows both", || server.node.alerts().all().len() == 2).await;
+    let titles = server.node.alerts().all().into_iter().map(|alert| alert.title);
+    assert_eq!(Vec::from_iter(titles), [broken, "m"]);
+}

@@ -101,7 +101,7 @@ impl Mesh {
         let own = &self.shared.own.node;
         let drafts = parts.iter().filter_map(|part| part.draft(R::TOPIC, R::EVENT, own));
         for draft in drafts.filter_map(|draft| records.seal(draft)) {
-            if let Err(err) = self.shared.broker.publish(INSTANCE, &draft) {
+            if let Err(err) = self.shared.broker.publish_despite_disk(INSTANCE, &draft) {
                 tracing::debug!(%err, topic = R::TOPIC, "cannot share records with other nodes");
             }
         }

@@ -6,20 +6,21 @@ use bellwether_broker::{Delivery, Subscription};
 use bellwether_catalogue::alert::{self, HealthReport};
 use bellwether_catalogue::families::alerts::{AlertAck, AlertEscalation};
 use bellwether_catalogue::families::health::NodeHealth;
-use bellwether_catalogue::tree::skimmed;
 use bellwether_catalogue::word::Word;
 use bellwether_catalogue::{Message, type_of};
 use bellwether_mesh::ReplayFrom;
-use bellwether_message::{Envelope, Instance, Pattern};
+use bellwether_message::{Draft, Envelope, Instance, Pattern, Source, Timestamp};
 use serde_json::Value;
 
 use super::file::AlertsFile;
 use super::silences::Escalations;
-use super::{AlertsState, OwnMessages};
+use super::{AlertsState, OwnMessages, book_settings};
 use crate::alerts::AlertsPart;
 use crate::context::ticks::if_any;
 use crate::context::{LivingMembers, RESUBSCRIBE_AFTER};
-use crate::rules::alert_book::{Acknowledgement, Alert, AlertBook, Escalation, Level, Moment};
+use crate::rules::alert_book::{
+    Acknowledgement, Alert, AlertBook, Escalation, Level, MAX_ALERT_ID_BYTES, Moment, SharedRecord,
+};
 
 /// Age of the oldest alerts that are read when a node starts. Alerts of the last hour are in the backlogs; for nodes
 /// that keep alerts on disk, a day is enough even if their clocks differ by hours.
@@ -138,10 +139,8 @@ fn apply_feed(node: &AlertsPart, first: u64, last: u64, is_own: bool) {
 /// Applies a message to the book. To apply it again has no effect. Messages that are not valid are ignored. `is_own`:
 /// this node has just published it, so it follows everything that the book knows.
 fn apply(state: &AlertsState, envelope: &Envelope, is_own: bool) {
-    let Ok(mut payload) = serde_json::from_slice::<Value>(&skimmed(envelope.payload())) else {
-        return;
-    };
     let event = envelope.head().event;
+    let mut payload = alert::fields(event, envelope.payload());
     let now = state.now();
     let published_at = Moment::of(envelope);
     let moment = |book: &AlertBook, key: &str| match is_own {
@@ -149,20 +148,14 @@ fn apply(state: &AlertsState, envelope: &Envelope, is_own: bool) {
         false => published_at,
     };
     if let Some(alert) = alert::Alert::read_on(envelope.topic(), event, &payload, envelope.reporting_node()) {
-        let is_per_node = alert::is_per_node(&payload);
-        let mut book = state.book.lock();
-        for key in &alert.ends {
-            let at = moment(&book, key);
-            match is_per_node {
-                true => book.on_recovered(key, &alert.affected_node, at, now),
-                false => book.on_cleared(key, at, now),
-            };
-        }
-        if !alert.is_end() {
-            let at = moment(&book, &alert.key);
-            book.on_raised(raised(envelope, alert, is_per_node, at), now);
-        }
-        return;
+        let arrival = Arrival {
+            alert,
+            is_per_node: alert::is_per_node(&payload),
+            source: envelope.source(),
+            id: envelope.id().to_string(),
+            timestamp: envelope.timestamp(),
+        };
+        return arrival.enter(&mut state.book.lock(), moment, now);
     }
     // Alerts that no node has completed may lack the time.
     if let Value::Object(fields) = &mut payload {
@@ -195,23 +188,89 @@ fn apply(state: &AlertsState, envelope: &Envelope, is_own: bool) {
     }
 }
 
-fn raised(envelope: &Envelope, alert: alert::Alert, is_per_node: bool, at: Moment) -> Alert {
-    Alert {
-        alert_id: alert.alert_id.unwrap_or_else(|| envelope.id().to_string()),
-        key: alert.key,
-        former_key: alert.former_key,
-        observed: alert.observed,
-        severity: alert.severity,
-        title: alert.title,
-        source: alert.source,
-        affected_node: Some(alert.affected_node),
-        is_per_node,
-        context: alert.context,
-        node: envelope.source().node.clone(),
-        epoch: envelope.source().epoch,
-        requires_ack: alert.requires_ack,
-        timestamp: alert.timestamp.unwrap_or_else(|| envelope.timestamp()),
-        at,
+/// Applies an alert, or its end, whose message the disk has refused. No subscriber gets that message, so this returns the
+/// changed records for the other nodes.
+pub(crate) fn apply_unstored(node: &AlertsPart, draft: &Draft) -> Vec<SharedRecord> {
+    let (state, payload) = (&node.state, alert::fields(&draft.event, &draft.payload));
+    let Some(alert) = alert::Alert::read_on(draft.topic.as_str(), &draft.event, &payload, node.id().as_str()) else {
+        return Vec::new();
+    };
+    let (seq, timestamp, now) = (node.broker().head(Instance::Alerts), node.now(), state.now());
+    if seq > 0 {
+        apply_own(node, seq);
+    }
+    let arrival = Arrival {
+        alert,
+        is_per_node: alert::is_per_node(&payload),
+        source: node.broker().source(),
+        id: format!("{:016x}", rand::random::<u64>()),
+        timestamp,
+    };
+    let enter = |book: &mut AlertBook| {
+        let (before, time_ms) = (book.version(), timestamp.as_millis());
+        // Refused messages have no seqs of their own, which would order those of one millisecond.
+        arrival.enter(
+            book,
+            |book, key| book.after_known(key, Moment { time_ms, seq }).next(),
+            now,
+        );
+        book.share_since(before, now)
+    };
+    let settings = book_settings(&node.integration.settings.borrow().alerting);
+    let mut changed = match state.are_collected && node.integration.was_enabled() {
+        true => enter(&mut state.book.lock()),
+        // This node would never hear of the alert's end.
+        false => enter(&mut AlertBook::new(settings)),
+    };
+    changed.retain(|_| state.sharing_unstored.lock().take(1, now));
+    changed
+}
+
+/// An alert, with what its message says about it.
+struct Arrival<'a> {
+    alert: alert::Alert,
+    is_per_node: bool,
+    source: &'a Source,
+    /// The id and time for an alert that has no valid id, or no time.
+    id: String,
+    timestamp: Timestamp,
+}
+
+impl Arrival<'_> {
+    /// `moment` places the message among the other messages about a key.
+    fn enter(self, book: &mut AlertBook, moment: impl Fn(&AlertBook, &str) -> Moment, now: Duration) {
+        let alert = self.alert;
+        for key in &alert.ends {
+            let at = moment(book, key);
+            match self.is_per_node {
+                true => book.on_recovered(key, &alert.affected_node, at, now),
+                false => book.on_cleared(key, at, now),
+            };
+        }
+        if alert.is_end() {
+            return;
+        }
+        let raised = Alert {
+            at: moment(book, &alert.key),
+            alert_id: alert
+                .alert_id
+                .filter(|id| id.len() <= MAX_ALERT_ID_BYTES)
+                .unwrap_or(self.id),
+            key: alert.key,
+            former_key: alert.former_key,
+            observed: alert.observed,
+            severity: alert.severity,
+            title: alert.title,
+            source: alert.source,
+            affected_node: Some(alert.affected_node),
+            is_per_node: self.is_per_node,
+            context: alert.context,
+            node: self.source.node.clone(),
+            epoch: self.source.epoch,
+            requires_ack: alert.requires_ack,
+            timestamp: alert.timestamp.unwrap_or(self.timestamp),
+        };
+        book.on_raised(raised, now);
     }
 }
 

@@ -11,7 +11,7 @@ use crate::log_bridge::LOG_FILTERS;
 use crate::subsystems::SUBSYSTEMS;
 
 /// Names of the lists of records.
-const ALERTS: &str = "alerts";
+pub(super) const ALERTS: &str = "alerts";
 const SUBSCRIPTIONS: &str = "subscriptions";
 
 /// Starts when the integration is first enabled, as the collection of alerts does. Without it, the node has nothing to

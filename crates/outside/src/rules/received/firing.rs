@@ -24,6 +24,8 @@ struct Firing {
     ends_at: Timestamp,
     severity: Severity,
     published_at: Timestamp,
+    /// Whether its message was refused. On a full disk the mesh lists the alert, but subscribers have not got it.
+    is_unpublished: bool,
 }
 
 impl FiringAlerts {
@@ -39,13 +41,14 @@ impl FiringAlerts {
         // An alert that was just published may not be in the list yet.
         let is_published =
             known.is_some_and(|known| known.severity >= alert.severity && now < known.published_at.after(ENDS_AFTER));
-        let publishes = is_new && !is_published;
+        let publishes = (is_new && !is_published) || known.is_some_and(|known| known.is_unpublished);
         if known.is_some() || self.alerts.len() < MAX_ALERTS {
             let published_at = known.filter(|_| !publishes).map_or(now, |known| known.published_at);
             let firing = Firing {
                 ends_at: alert.ends_at.unwrap_or_else(|| now.after(ENDS_AFTER)),
                 severity: alert.severity,
                 published_at,
+                is_unpublished: false,
             };
             self.alerts.insert(alert.key.clone(), firing);
         }
@@ -66,14 +69,17 @@ impl FiringAlerts {
                 ends_at,
                 severity: Severity::Info,
                 published_at: now,
+                is_unpublished: false,
             };
             self.alerts.insert(key.to_owned(), firing);
         }
     }
 
-    /// Forgets an alert whose payload could not be published, so that the next report of it is published.
+    /// Marks an alert whose payload could not be published, so that the next report of it is published.
     pub fn on_unpublished(&mut self, key: &str) {
-        self.alerts.remove(key);
+        if let Some(firing) = self.alerts.get_mut(key) {
+            firing.is_unpublished = true;
+        }
     }
 
     /// Returns the payloads that end the alerts that are no longer reported. `raised` has the keys of the alerts that
@@ -108,6 +114,11 @@ mod tests {
         assert!(firing.on_received(&alert, None, at(0)).is_some());
         firing.on_unpublished(&alert.key);
         assert!(firing.on_received(&alert, None, at(0)).is_some(), "the disk was full");
+        firing.on_unpublished(&alert.key);
+        assert!(
+            firing.on_received(&alert, Some(Severity::Warning), at(0)).is_some(),
+            "it is only listed"
+        );
         assert!(firing.on_received(&alert, None, at(1)).is_none(), "it is on its way");
         assert!(firing.on_received(&alert, Some(Severity::Warning), at(60)).is_none());
         alert.severity = Severity::Critical;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Maximum length of an alert id in bytes. Ids generated here have 16 characters, ids of other publishers a few dozen.
-/// A longer id is refused: truncated, it could name another alert.
+/// The id of the message replaces a longer id: truncated, it could name another alert.
 pub const MAX_ALERT_ID_BYTES: usize = 128;
 /// Maximum length of a key in bytes; the rest is cut off.
 pub const MAX_KEY_BYTES: usize = 256;

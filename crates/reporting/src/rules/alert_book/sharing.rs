@@ -27,6 +27,19 @@ impl AlertBook {
         records.collect()
     }
 
+    /// The records that have changed after a [version](Self::version), for another node.
+    pub(crate) fn share_since(&self, version: u64, now: Duration) -> Vec<SharedRecord> {
+        let shared = |key: String| {
+            let record = self.records.get(&key)?.clone().with_ages(now);
+            Some(SharedRecord { key, record })
+        };
+        self.changed_since(version)
+            .into_iter()
+            .flatten()
+            .filter_map(shared)
+            .collect()
+    }
+
     /// Adds another node's record of a key.
     pub fn learn(&mut self, shared: SharedRecord, now: Duration) {
         let SharedRecord { key, mut record } = shared;

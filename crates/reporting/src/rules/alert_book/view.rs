@@ -6,6 +6,7 @@ use bellwether_problems::{Course, Kind};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use super::AlertBook;
 use super::alert::AlertState;
 
 /// Number of names in the text of an alert. Further names are counted.
@@ -97,6 +98,16 @@ impl AlertView {
     pub fn unrecovered_nodes(&self) -> impl Iterator<Item = &str> {
         let unrecovered = self.nodes.iter().filter(|node| !node.has_recovered);
         unrecovered.map(|node| node.node.as_str())
+    }
+}
+
+impl AlertBook {
+    /// The alerts of a kind that are not over on some host that `is_meant`.
+    pub(crate) fn failing_on(&self, kind: Kind, is_meant: impl Fn(&str) -> bool) -> Vec<AlertView> {
+        self.entries_from(&kind.key(""))
+            .filter(|entry| entry.is_own() && entry.unrecovered().any(&is_meant))
+            .map(|entry| entry.view())
+            .collect()
     }
 }
 
