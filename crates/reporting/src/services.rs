@@ -7,9 +7,10 @@ mod asking;
 mod deputies;
 mod file;
 mod moving;
+mod orphans;
 mod stopped;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_catalogue::Message;
@@ -17,11 +18,11 @@ use bellwether_catalogue::families::health::{ComponentHealth, NodeStatus};
 use bellwether_catalogue::field::Object;
 use bellwether_config::{CheckKind, CheckSettings};
 use bellwether_lock::Mutex;
-use bellwether_message::Draft;
 #[doc(inline)]
 pub use bellwether_message::views::{
     HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags,
 };
+use bellwether_message::{Draft, NodeId};
 
 use self::alerting::{Alerting, removing};
 #[doc(inline)]
@@ -48,6 +49,8 @@ pub(crate) type ServicesPart = Part<ServicesState, AlertsPart>;
 pub(crate) struct ServicesState {
     table: Mutex<ServiceTable>,
     cards: Mutex<Cards>,
+    /// While this node looks for the card that it had before it lost its file: the nodes that lack that card.
+    recalling: Mutex<Option<BTreeSet<NodeId>>>,
     /// The stops that other nodes have not been told yet, with their times.
     stops: Mutex<Vec<(Stop, Duration)>>,
     file: Mutex<ServicesFile>,
@@ -59,6 +62,7 @@ impl Default for ServicesState {
         Self {
             table: Mutex::default(),
             cards: Mutex::default(),
+            recalling: Mutex::default(),
             stops: Mutex::default(),
             file: Mutex::default(),
             logging: Mutex::new(LOGGING),
@@ -219,5 +223,11 @@ pub(crate) async fn run(node: ServicesPart) {
             file::write_if_due(&node).await;
         }
     };
-    tokio::join!(watching, keeping, moving::run(&node), stopped::run(&node));
+    tokio::join!(
+        watching,
+        keeping,
+        moving::run(&node),
+        stopped::run(&node),
+        orphans::run(&node)
+    );
 }

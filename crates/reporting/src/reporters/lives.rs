@@ -52,6 +52,7 @@ pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
             .retain(|_, since| node.uptime() < *since + KEEP_EPHEMERAL);
         let forgotten = absent.into_iter().filter(|member| member.life == Life::Forgotten);
         let mut forgotten: BTreeSet<NodeId> = forgotten.map(|member| member.node).collect();
+        let with_notice = BTreeSet::from_iter(forgotten.iter().map(NodeId::to_string));
         // Behind a cut, ephemeral members only seem to be gone.
         forgotten.extend(
             ephemeral
@@ -68,8 +69,9 @@ pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
         let (version, records) = node.known_alerts().version();
         let present = (forgotten, version);
         if checked.as_ref() != Some(&present) && searching.take(records, node.uptime()) {
+            let gone = BTreeSet::from_iter(present.0.iter().map(NodeId::as_str));
             node.keeper()
-                .end_with(&present.0.iter().map(NodeId::as_str).collect(), |_| false);
+                .end_with(&gone, |member| gone.contains(member) && !with_notice.contains(member));
             checked = Some(present);
         }
     }

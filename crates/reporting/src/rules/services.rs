@@ -15,7 +15,7 @@ use bellwether_message::{NodeId, Severity, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::cards::{Card, Cards, RENEW_EVERY};
+pub use self::cards::{Card, Cards, RENEW_EVERY, Reported};
 pub use self::moving::{by_own_clock, names_one_host, supersedes};
 pub use self::report::{Report, Stop};
 pub use self::trouble::Trouble;
@@ -195,7 +195,7 @@ pub struct ServiceTable {
     checks: Option<BTreeMap<Key, CheckAlert>>,
     /// Rises with each change that should soon be on disk.
     pub version: u64,
-    /// Rises when an entry is added or removed, and when the checks are set.
+    /// Rises when an entry is added or removed, gets or loses its interval, and when the checks are set.
     pub names_version: u64,
     /// Reports that were not kept because the table was full.
     pub refused: u64,
@@ -288,12 +288,13 @@ impl ServiceTable {
             _ => ServiceStatus::Unknown,
         });
         let has_changed = entry.set_status(status, at, now);
+        let is_expected_anew = entry.interval_ms.is_some() != report.interval_ms.is_some();
         (entry.topic, entry.interval_ms, entry.details) = (report.topic, report.interval_ms, report.details);
         (entry.is_check, entry.last_report, entry.heard_at) = (is_check, at, now);
         entry.missed_after_ms = missed_after_ms;
         entry.set_deadline(entry.longest_pause(), now);
         self.version += u64::from(is_new || has_changed || entry.reports_seldom());
-        self.names_version += u64::from(is_new);
+        self.names_version += u64::from(is_new || is_expected_anew);
         Ok(())
     }
 

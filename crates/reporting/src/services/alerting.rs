@@ -88,7 +88,7 @@ fn check_kind(node: &ServicesPart, kind: Kind, troubles: &mut Troubles) {
                 .map(Entry::last_known_status),
         );
         let ends_it = |status: &ServiceStatus| match kind_of(*status) {
-            None => true,
+            None => *status != ServiceStatus::Unknown,
             // A service that has got worse keeps its warning until it has the other alert.
             Some(other) => other != kind && (other == Kind::ServiceDegraded || has_alert(other, service)),
         };

@@ -9,13 +9,15 @@ use bellwether_message::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::alerting::removing;
-use super::{HostInfo, HostList, Service, ServiceHost, ServiceList, ServiceStatus, Services};
+use super::{HostInfo, HostList, Service, ServiceHost, ServiceList, ServiceStatus, Services, orphans};
 use crate::context::LivingMembers;
 use crate::rules::services::{Card, names_one_host, supersedes};
 use crate::services::ServicesPart;
 
 /// Longest wait for a node that is not known to be away, so that a list takes less than a second.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(800);
+/// The topic of checks and broadcasts. It stands in where only the name of a service is known.
+pub(super) const USUAL_TOPIC: &str = "component_health";
 /// On the lane that every link has.
 const STATE: Subject<Wanted, NodeState> = Subject::new("services.state", Lane::Urgent).within(ANSWER_WITHIN);
 const FORGET: Subject<Forget, Vec<String>> =
@@ -32,6 +34,13 @@ struct Wanted {
     is_brief: bool,
     /// By the clock of the asking node.
     asked_at: Option<Timestamp>,
+}
+
+impl Wanted {
+    fn includes(&self, service: &str) -> bool {
+        let is_named = self.names.iter().any(|name| Service::is_named(service, name));
+        !self.only_host && (self.names.is_empty() || is_named)
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -79,10 +88,7 @@ pub(super) fn answer_nodes(node: &ServicesPart) {
 }
 
 fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
-    let is_wanted = |service: &str| {
-        let is_named = wanted.names.iter().any(|name| Service::is_named(service, name));
-        !wanted.only_host && (wanted.names.is_empty() || is_named)
-    };
+    let is_wanted = |service: &str| wanted.includes(service);
     let mut state = NodeState::default();
     state.host.tags = node.tags();
     (state.host.cpu_percent, state.host.memory_percent) = *node.usage.lock();
@@ -103,8 +109,35 @@ fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
     state.cards = node.state.cards.lock().all().cloned().collect();
     for card in &mut state.cards {
         card.services.retain(|(service, ..)| is_wanted(service));
+        card.reported.clear();
     }
     state
+}
+
+/// The state of a node that has not answered.
+fn state_by_card(card: Card) -> NodeState {
+    let mut state = NodeState::default();
+    state.cards.push(card.clone());
+    let unknown = |(service, node, topic)| (service, ServiceHost::unknown(node, card.node.clone(), topic));
+    state.services = card.services.into_iter().map(unknown).collect();
+    state.host.tags = card.tags;
+    state
+}
+
+/// The state of a node that is missing together with the nodes that have its card.
+fn state_by_profile(node: &ServicesPart, missing: &NodeId, wanted: &Wanted) -> Option<NodeState> {
+    let profile = node.uses.profile_of(missing.as_str())?;
+    let services = profile.services.into_iter().filter(|service| wanted.includes(service));
+    let mut state = state_by_card(Card {
+        tags: profile.tags,
+        services: services
+            .map(|service| (service, missing.to_string(), USUAL_TOPIC.to_owned()))
+            .collect(),
+        ..Card::blank(missing.clone())
+    });
+    // A card that lacks a service would end the alert about that service.
+    state.cards.retain(|_| !profile.has_more);
+    Some(state)
 }
 
 /// How far this node's clock is ahead of the clock of a node that has just asked.
@@ -180,7 +213,12 @@ impl Services {
         };
         let is_joining = self.node.mesh().is_some_and(|mesh| !mesh.has_joined());
         let (states, missing) = self.states(&wanted).await;
+        let mut orphans = orphans::listed(&self.node);
+        orphans.retain(|orphan| wanted.includes(&orphan.service) && !states.contains_key(&orphan.host.reporting_node));
         let mut hosts = hosts_by_service(states);
+        for orphan in orphans {
+            hosts.entry(orphan.service).or_default().push(orphan.host);
+        }
         hosts.values_mut().for_each(|hosts| hosts.retain_mut(&select));
         let mut list = ServiceList::default();
         (list.missing, list.is_joining) = (missing, is_joining);
@@ -213,7 +251,18 @@ impl Services {
         };
         let (answers, missing) = self.ask_others(&FORGET, &forget).await;
         let here = forget_here(&self.node, &forget);
-        let forgotten = answers.into_values().flatten().chain(here).collect();
+        let mut forgotten = BTreeSet::from_iter(answers.into_values().flatten().chain(here));
+        forgotten.extend(orphans::forget(&self.node, service, node));
+        let living = LivingMembers::of(&self.node);
+        for away in missing
+            .iter()
+            .filter(|other| !living.has_node(other))
+            .map(NodeId::as_str)
+        {
+            if node.is_none_or(|node| node == away) && self.node.uses.remove_from_profile(away, service) {
+                forgotten.insert(away.to_owned());
+            }
+        }
         Forgotten { forgotten, missing }
     }
 
@@ -235,22 +284,21 @@ impl Services {
         }
     }
 
-    /// The states of all nodes, and the nodes that have not answered. Their states are made from their cards.
+    /// The states of all nodes, and the nodes that have not answered. Their states are made from their cards or profiles.
     async fn states(&self, wanted: &Wanted) -> (BTreeMap<NodeId, NodeState>, Vec<NodeId>) {
         let own = own_state(&self.node, wanted);
         let (mut states, missing) = self.ask_others(&STATE, wanted).await;
         states.insert(self.node.id().clone(), own);
         let mut cards: Vec<Card> = states.values_mut().flat_map(|state| state.cards.drain(..)).collect();
         cards.retain(|card| missing.contains(&card.node));
-        // The newest card is the last. Of equal versions, the shorter card has forgotten a service.
-        cards.sort_by_key(|card| (card.version, std::cmp::Reverse(card.services.len())));
+        cards.sort_by_key(Card::newness);
         for card in cards {
-            let mut state = NodeState::default();
-            state.cards.push(card.clone());
-            let unknown = |(service, node, topic)| (service, ServiceHost::unknown(node, card.node.clone(), topic));
-            state.services = card.services.into_iter().map(unknown).collect();
-            state.host.tags = card.tags;
-            states.insert(card.node, state);
+            states.insert(card.node.clone(), state_by_card(card));
+        }
+        for node in &missing {
+            if !states.contains_key(node) {
+                states.extend(state_by_profile(&self.node, node, wanted).map(|state| (node.clone(), state)));
+            }
         }
         (states, missing)
     }

@@ -1,17 +1,21 @@
-//! Sends the [card](Card) of this node to a few others, and keeps theirs.
+//! Sends the [card](Card) of this node to a few others, and keeps theirs. A node that has lost its disk asks for its card.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_mesh::{Lane, Life, Mesh, NoAnswer, Subject};
 use bellwether_message::views::Tags;
 use bellwether_message::{Epoch, NodeId};
 
-use crate::rules::services::{Card, RENEW_EVERY};
+use crate::rules::services::{Card, RENEW_EVERY, Reported};
 use crate::services::ServicesPart;
 
 /// The lane that every link has.
 const KEEP_CARD: Subject<Card, bool> = Subject::new("services.card", Lane::Urgent).within(Duration::from_secs(2));
+const RECALL_CARD: Subject<NodeId, Option<Card>> =
+    Subject::new("services.recall", Lane::Urgent).within(Duration::from_secs(2));
+/// Time in which a node that has started has found the running members.
+const MEMBERS_KNOWN_AFTER: Duration = Duration::from_secs(60);
 /// Nodes that keep the card of a node.
 const DEPUTIES: usize = 2;
 /// Nodes that are tried, since those of earlier releases refuse cards.
@@ -43,6 +47,11 @@ pub(super) fn answer_nodes(node: &ServicesPart) {
     let (Some(mesh), node) = (node.mesh(), node.clone()) else {
         return;
     };
+    let state = node.state.clone();
+    mesh.answer(&RECALL_CARD, move |asking| {
+        let card = state.cards.lock().all().find(|card| card.node == asking).cloned();
+        std::future::ready(Some(card))
+    });
     mesh.answer(&KEEP_CARD, move |card| {
         let now = node.uptime();
         node.state.cards.lock().keep(card, now);
@@ -55,6 +64,7 @@ impl Deputies {
         let (Some(mesh), now) = (node.mesh(), node.uptime()) else {
             return;
         };
+        recall(node, mesh, &RECALL_CARD).await;
         let names_version = node.state.table.lock().names_version;
         let content = (names_version, node.tags());
         if self.content != content {
@@ -72,7 +82,7 @@ impl Deputies {
 
     async fn send(&mut self, node: &ServicesPart, mesh: &Mesh) {
         let epochs: BTreeMap<NodeId, Epoch> = node.living().into_iter().collect();
-        let candidates = candidates(node, mesh).filter_map(|other| epochs.get(&other).map(|epoch| (other, *epoch)));
+        let candidates = recipients(node, mesh).filter_map(|other| epochs.get(&other).map(|epoch| (other, *epoch)));
         let (before, now) = (std::mem::take(&mut self.sent), node.uptime());
         for candidate in candidates.take(MAX_TRIED) {
             let is_current =
@@ -105,13 +115,53 @@ pub(super) async fn hand_over(node: &ServicesPart) {
     let has_had_services = node.state.table.lock().names_version > 0;
     let is_missed = |mesh: &&Mesh| has_had_services && !mesh.is_ephemeral(node.id()) && !mesh.leaves_for_good();
     if let Some(mesh) = node.mesh().filter(is_missed) {
+        recall(node, mesh, &RECALL_CARD.within(HAND_OVER_WITHIN)).await;
         let (subject, nodes) = (
             KEEP_CARD.within(HAND_OVER_WITHIN),
-            candidates(node, mesh).take(KEEPERS_OF_LAST_CARD),
+            recipients(node, mesh).take(KEEPERS_OF_LAST_CARD),
         );
         let asked = mesh.ask_all(&subject, nodes, &card(node, u64::MAX));
         let _ = asked.all().await;
     }
+}
+
+/// Lets a node that has started without its file expect the services on its former card. Asks each candidate once, until the
+/// card is found, or no member is left that could have it.
+async fn recall(node: &ServicesPart, mesh: &Mesh, subject: &Subject<NodeId, Option<Card>>) {
+    let state = &node.state;
+    let Some(mut asked) = state.recalling.lock().clone() else {
+        return;
+    };
+    let first = BTreeSet::from_iter(candidates(node, mesh).take(KEEPERS_OF_LAST_CARD));
+    asked.retain(|other| first.contains(other));
+    let unasked = Vec::from_iter(first.difference(&asked).cloned());
+    let (answers, mut failures) = mesh.ask_all(subject, unasked, node.id()).all().await;
+    failures.retain(|_, why| *why == NoAnswer::Refused);
+    asked.extend(answers.keys().cloned().chain(failures.into_keys()));
+    let former = answers
+        .into_values()
+        .flatten()
+        .filter(|card| card.version.0 != node.epoch());
+    let (at, now) = (node.now(), node.uptime());
+    let is_done = match former.max_by_key(Card::newness) {
+        Some(card) => {
+            state.table.lock().restore(card.into_expected(at), at, now);
+            true
+        }
+        // A seed knows nobody until the other members dial it.
+        None => now >= MEMBERS_KNOWN_AFTER && !first.is_empty() && asked == first && mesh.absent_members().is_empty(),
+    };
+    *state.recalling.lock() = (!is_done).then_some(asked);
+    if is_done {
+        let mut table = state.table.lock();
+        table.version += u64::from(table.names_version > 0);
+    }
+}
+
+/// The candidates at which a new card replaces no card that this node still has to [`recall`].
+fn recipients(node: &ServicesPart, mesh: &Mesh) -> impl Iterator<Item = NodeId> + use<> {
+    let asked = node.state.recalling.lock().clone();
+    candidates(node, mesh).filter(move |other| asked.as_ref().is_none_or(|asked| asked.contains(other)))
 }
 
 /// The nodes that may keep the card of this node, the first choice first.
@@ -129,12 +179,18 @@ fn card(node: &ServicesPart, version: u64) -> Card {
     let checked = table.entries().filter(|entry| entry.is_configured());
     let severities =
         checked.filter_map(|entry| Some((entry.service.clone(), table.check_alert(&entry.service).severity?)));
+    let reported = table.entries().filter(|entry| !entry.is_check).map(|entry| Reported {
+        key: entry.key(),
+        interval_ms: entry.interval_ms,
+        last_report: entry.last_report,
+    });
     Card {
         node: node.id().clone(),
         version: (node.epoch(), version),
         tags,
         services: services.collect(),
         severities: severities.collect(),
+        reported: reported.collect(),
     }
 }
 
@@ -143,8 +199,14 @@ fn prune(node: &ServicesPart, mesh: &Mesh) {
     if cards.lock().all().next().is_none() {
         return;
     }
-    let members = mesh.lives().into_iter().filter(|member| member.life != Life::Forgotten);
-    let runs: BTreeMap<NodeId, bool> = members.map(|member| (member.node, member.life.runs())).collect();
+    let mut members = mesh.lives();
+    for gone in members.extract_if(.., |member| member.life == Life::Forgotten) {
+        cards.lock().forget(&gone.node, gone.epoch);
+    }
+    let runs: BTreeMap<NodeId, bool> = members
+        .into_iter()
+        .map(|member| (member.node, member.life.runs()))
+        .collect();
     let now = node.uptime();
     cards.lock().prune(|node| runs.get(node).copied(), now);
 }

@@ -1,5 +1,6 @@
 //! The file in which a node keeps its services, and the cards of other nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether_store::states::SERVICES;
@@ -20,6 +21,7 @@ const REFRESH_EVERY: Duration = Duration::from_secs(10 * 60);
 #[serde(rename_all = "snake_case")]
 enum Record {
     Service(Entry),
+    /// A blank card of the node itself says that the node still looks for its former card.
     Card(Card),
 }
 
@@ -38,14 +40,18 @@ pub(super) struct ServicesFile {
 pub(super) fn restore(node: &ServicesPart) {
     let (state, file) = (&node.state, node.file(SERVICES));
     let mut entries = Vec::new();
-    for record in read(&file) {
+    let (records, mut is_complete) = read(&file);
+    for record in records {
         match record {
             Record::Service(entry) => entries.push(entry),
+            Record::Card(card) if card.node == *node.id() => is_complete = false,
             Record::Card(card) => state.cards.lock().keep(card, Duration::ZERO),
         }
     }
     let (at, now) = (node.now(), node.uptime());
     state.table.lock().restore(entries, at, now);
+    let has_card = node.mesh().is_some_and(|mesh| !mesh.is_ephemeral(node.id()));
+    *state.recalling.lock() = (has_card && !is_complete).then(BTreeSet::new);
     state.file.lock().is_open = true;
 }
 
@@ -98,13 +104,20 @@ fn write(node: &ServicesPart) -> JoinHandle<Option<(u64, u64)>> {
     let (state, versions) = (&node.state, versions(node));
     let mut records: Vec<Record> = state.table.lock().entries().cloned().map(Record::Service).collect();
     records.extend(state.cards.lock().all().cloned().map(Record::Card));
+    if state.recalling.lock().is_some() {
+        records.push(Record::Card(Card::blank(node.id().clone())));
+    }
     let file = node.file(SERVICES);
     spawn_blocking(move || file.write(&encode(&records)).ok().map(|()| versions))
 }
 
-fn read(file: &StateFile) -> Vec<Record> {
+/// Also returns whether the file is there, and undamaged.
+fn read(file: &StateFile) -> (Vec<Record>, bool) {
     file.read(
         "some services in a file cannot be read: each is known again from its next report",
-        |content| decode(read_records(content).unwrap_or((Vec::new(), 1))),
+        |content| {
+            let (records, is_whole) = decode(read_records(content).unwrap_or((Vec::new(), 1)));
+            ((records, is_whole), is_whole)
+        },
     )
 }

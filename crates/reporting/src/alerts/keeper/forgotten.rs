@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bellwether_catalogue::alert::{is_about_itself, mark_as_end};
 use bellwether_message::Severity;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_problems::About;
+use bellwether_problems::{About, Kind};
 use serde_json::json;
 
 use super::Keeper;
@@ -14,7 +14,8 @@ use crate::rules::alert_book::Ongoing;
 
 impl Keeper {
     /// Ends the alerts that go with the `forgotten` nodes. The alerts of nodes also go with a node that `is_unknown`: it was
-    /// ephemeral, or was forgotten long ago. Programs name hosts that have never been members.
+    /// ephemeral, or was forgotten long ago. Programs name hosts that have never been members. The failure of a service
+    /// outlasts an unknown node: `services/orphans.rs` ends it.
     pub(crate) fn end_with(&self, forgotten: &BTreeSet<&str>, is_unknown: impl Fn(&str) -> bool) {
         let mut ends = BTreeSet::new();
         for (alert, failing) in self.node.state.book.lock().with_failing_nodes() {
@@ -59,6 +60,13 @@ fn gone_with<'a>(
         .copied()
         .filter(|_| failing.iter().all(|node| is_forgotten(node)));
     let node = match alert.kind().map(|kind| (kind, kind.row().about)) {
+        Some((Kind::ServiceHealthFailure, _)) => {
+            return failing
+                .iter()
+                .copied()
+                .filter(|node| is_forgotten(node) && !is_unknown(node))
+                .collect();
+        }
         Some((kind, _)) if kind.has_parts() => return failing.iter().copied().filter(is_gone).collect(),
         Some((_, About::OwnNode | About::Client)) => Some(reporter).filter(is_gone).or(forgotten),
         Some((_, About::Member)) => failing.first().copied().filter(is_gone),
@@ -95,7 +103,8 @@ mod tests {
             ("node_stopped:db", "web", "node", "db", ""),
             ("node_stopped:web", "db", "node", "web", "web"),
             ("stream_damaged:orders", "web", "stream", "web", ""),
-            ("service_health_failure:shop", "db", "status", "db spot web", "spot web"),
+            ("service_health_failure:shop", "db", "status", "db spot web", "web"),
+            ("service_degraded:shop", "db", "grace_ms", "db spot web", "spot web"),
         ] {
             let context = json!({field: 1});
             let alert = Ongoing {

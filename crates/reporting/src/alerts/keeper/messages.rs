@@ -45,6 +45,12 @@ impl Keeper {
         self.send(integration, (alert_type, Severity::Info), words, context)
     }
 
+    /// Takes a host that has gone out of the alert about the failure of a service.
+    pub(crate) fn end_failure_on(&self, service: &str, host: &str, words: &str) {
+        let recovery = recovery_type(Kind::ServiceHealthFailure);
+        self.publish_recovery(recovery, host, words, json!({"service": service}));
+    }
+
     /// Returns whether the alert was published.
     pub(super) fn publish_alert(&self, problem: &Problem, audience: Audience) -> bool {
         let (mut integration, mut context) = (self.integration_for(audience), self.with_host(problem));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_mesh::Mesh;
+use bellwether_message::views::Service;
 
 use crate::alerts::AlertsPart;
 use crate::context::Context;
@@ -36,6 +37,24 @@ impl OwnProfile {
             let changed = node.uses.change(|known| known.set_profile(host, profile, node));
             node.uses.publish(Vec::from_iter(changed), node);
         }
+    }
+}
+
+impl AlertsPart {
+    pub(crate) fn profile_of(&self, host: &str) -> Option<Profile> {
+        self.uses.read().profiles.get(host).cloned()
+    }
+
+    /// Takes a service out of the profile of a host that is away. Returns whether the profile had it.
+    pub(crate) fn remove_from_profile(&self, host: &str, name: &str) -> bool {
+        let changed = self.uses.change(|known| {
+            let mut profile = known.profiles.get(host)?.clone();
+            profile.services.retain(|service| !Service::is_named(service, name));
+            known.set_profile(host, Some(&profile), self)
+        });
+        let had_it = changed.is_some();
+        self.uses.publish(Vec::from_iter(changed), self);
+        had_it
     }
 }
 

@@ -345,6 +345,7 @@ fn the_card_of_a_lost_node_stays_and_others_expire() {
         tags: Tags::new(),
         services: vec![(format!("web{version}"), node.into(), "t".into())],
         severities: BTreeMap::new(),
+        reported: Vec::new(),
     };
     let mut cards = Cards::default();
     for card in [card("lost", 2), card("lost", 1), card("runs", 1), card("forgotten", 1)] {
