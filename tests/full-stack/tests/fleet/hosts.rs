@@ -68,6 +68,7 @@ pub(crate) struct Machine {
     pub(crate) clone_of: Option<usize>,
     /// Whether it keeps [`ON_DISK`] on disk, with copies at two other nodes.
     pub(crate) stores_messages: bool,
+    pub(crate) stores_alerts: bool,
     /// The size of its history. With one, it also stores `audit`, as the program does.
     pub(crate) history_bytes: u64,
     /// Replaces the usual secret.
@@ -177,6 +178,9 @@ impl Fleet {
             builder = builder
                 .history(machine.history_bytes)
                 .instance(Instance::Audit, |settings| settings.storage = Storage::DiskIfPossible);
+        }
+        if machine.stores_alerts {
+            builder = builder.instance(Instance::Alerts, |settings| settings.storage = Storage::Disk);
         }
         if machine.stores_messages {
             builder = builder.instance(ON_DISK, |settings| {

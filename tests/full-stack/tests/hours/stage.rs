@@ -2,6 +2,7 @@
 
 mod losses;
 mod services;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -49,7 +49,7 @@ impl Stage {
     /// These alerts about services are open at every node, and have an incident unless they are warnings. Services have paged
     /// `pages` times so far.
     #[track_caller]
-    fn expect_of_services(&self, keys: &[&str], pages: usize) {
+    pub(super) fn expect_of_services(&self, keys: &[&str], pages: usize) {
         let is_of_service = |key: &String| key.starts_with("service_");
         for host in self.fleet.running() {
             let alerts = self.fleet.node(host).alerts().all().into_iter();
