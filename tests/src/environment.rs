@@ -2,7 +2,9 @@
 
 use std::env::{split_paths, var_os};
 use std::fmt;
+use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::program::find_installed;
 
@@ -31,17 +33,50 @@ pub fn has_program(name: &str) -> bool {
     is_installed
 }
 
-/// The programs of the earlier releases that suit a test, the newest last. Without one, prints that the test is skipped, which is
-/// allowed in CI, too: it cannot run there.
-pub fn earlier_releases(suits: impl Fn(&Path) -> bool) -> Vec<PathBuf> {
+/// The programs of the earlier releases with these versions, the newest last. A test about nodes that lack a feature ends the
+/// range at the version that has brought it. Without a program, prints that the test is skipped, which is allowed in CI, too:
+/// it cannot run there.
+pub fn earlier_releases(versions: impl RangeBounds<[u32; 3]>) -> Vec<PathBuf> {
     let paths = var_os(EARLIER).filter(|paths| !paths.is_empty());
     let mut programs: Vec<PathBuf> = paths.iter().flat_map(split_paths).collect();
     for file in &programs {
         assert!(file.is_file(), "{EARLIER}: there is no file {}", file.display());
     }
-    programs.retain(|program| suits(program));
+    programs.retain(|program| versions.contains(&version_of(program)));
     if programs.is_empty() {
         println!("skipped: BELLWETHER_EARLIER names no program of an earlier release that this test needs");
     }
     programs
+}
+
+/// The oldest and the newest of the [earlier releases](earlier_releases), so that a slow test does not grow with each release.
+/// `scripts/soak` gets them all.
+pub fn sampled_releases(versions: impl RangeBounds<[u32; 3]>) -> Vec<PathBuf> {
+    let mut programs = earlier_releases(versions);
+    if !is_soak() && programs.len() > 2 {
+        programs.drain(1..programs.len() - 1);
+    }
+    programs
+}
+
+/// The three numbers in what `--version` prints, such as `bellwether 0.4.0 (COMMIT TIME)`.
+pub fn version_of(program: &Path) -> [u32; 3] {
+    let output = Command::new(program).env_clear().arg("--version").output();
+    let output = output.unwrap_or_else(|err| panic!("cannot run {}: {err}", program.display()));
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let mut numbers = printed.split([' ', '.', '-', '\n']).skip(1);
+    std::array::from_fn(|_| {
+        let number = numbers.next().and_then(|number| number.parse().ok());
+        number.unwrap_or_else(|| panic!("{} has printed no version: {printed}", program.display()))
+    })
+}
+
+/// The version that is being tested. An earlier program has it, too, until the version is raised after a release.
+pub fn own_version() -> [u32; 3] {
+    [
+        env!("CARGO_PKG_VERSION_MAJOR"),
+        env!("CARGO_PKG_VERSION_MINOR"),
+        env!("CARGO_PKG_VERSION_PATCH"),
+    ]
+    .map(|number| number.parse().expect("Cargo has checked the version"))
 }

@@ -136,15 +136,15 @@ async fn messages_signed_with_a_removed_key_are_read_from_the_copy_of_a_node_tha
 /// Goal: nodes of an earlier release are left out, and copies work without them.
 #[tokio::test]
 async fn a_node_of_an_earlier_release_keeps_no_copies() {
-    // The release that brought copies also brought this command.
-    let knows_no_copies = |program: &std::path::Path| {
+    // Two releases have the version 0.1.0. The second has brought copies, and this command.
+    let knows_no_copies = |program: &std::path::PathBuf| {
         let help = std::process::Command::new(program)
             .env_clear()
             .args(["store", "--help"])
             .output();
         !help.expect("the program runs").status.success()
     };
-    let Some(earlier) = earlier_releases(knows_no_copies).pop() else {
+    let Some(earlier) = earlier_releases(..[0, 2, 0]).into_iter().find(knows_no_copies) else {
         return;
     };
     let lab = Lab::default();

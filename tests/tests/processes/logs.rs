@@ -165,7 +165,7 @@ async fn a_host_that_cannot_write_its_history_is_read_from_its_copy_and_its_memo
 
 #[tokio::test]
 async fn nodes_that_cannot_filter_give_the_same_lines() {
-    for earlier in earlier_releases(|_| true) {
+    for earlier in earlier_releases(..[0, 5, 0]) {
         let lab = Lab::default();
         let old = lab.node("old").program(&earlier).start().await;
         let new = lab.node("new").seed(old.mesh()).start().await;

@@ -228,7 +228,7 @@ impl Output {
 async fn a_client_resumes_at_a_node_of_each_release_and_back() {
     let every_instance = Instance::ALL.map(|instance| format!("{instance}/new"));
     let every_instance: Vec<&str> = every_instance.iter().map(String::as_str).collect();
-    let releases = earlier_releases(|_| true);
+    let releases = earlier_releases(..);
     let compact = releases.last().map(|newest| (newest, &every_instance[..]));
     for (program, patterns) in releases.iter().map(|program| (program, ALL)).chain(compact) {
         let lab = Lab::default();

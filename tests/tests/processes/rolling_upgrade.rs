@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use bellwether_tests::environment::earlier_releases;
+use bellwether_tests::environment::sampled_releases;
 use bellwether_tests::{Item, Lab, Process, Stream, wait_until_linked};
 
 const INSTANCES: [&str; 2] = ["events", "alerts"];
@@ -74,7 +74,7 @@ impl Reader {
 /// of each release joins by a node of the other.
 #[tokio::test]
 async fn a_mesh_is_upgraded_node_by_node_without_loss() {
-    for earlier in earlier_releases(|_| true) {
+    for earlier in sampled_releases(..) {
         println!("from {}", earlier.display());
         upgrade_from(&earlier).await;
     }

@@ -1,4 +1,4 @@
-//! Silences and routes as operators use them: by commands and the Rust client, and beside nodes of the last release.
+//! Silences and routes as operators use them: by commands and the Rust client, and beside nodes of an earlier release.
 
 use std::collections::BTreeSet;
 use std::fs::{Permissions, set_permissions};
@@ -160,8 +160,8 @@ async fn a_silence_of_the_rust_client_survives_a_crash_right_after_the_answer() 
 }
 
 #[tokio::test]
-async fn beside_a_sender_of_the_last_release_a_silence_warns_and_a_route_is_refused() {
-    let Some(earlier) = earlier_releases(|_| true).pop() else {
+async fn beside_a_sender_of_release_0_4_a_silence_warns_and_a_route_is_refused() {
+    let Some(earlier) = earlier_releases([0, 4, 0]..[0, 5, 0]).pop() else {
         return;
     };
     let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);

@@ -1,15 +1,13 @@
 //! Goal: every kind of client is told when its node is cut off, and gets what the others publish meanwhile.
 
-use std::path::Path;
 use std::pin::Pin;
 
 use bellwether_client::{Client, Delivery, Instance, Pattern};
 use bellwether_tests::deadline::{patiently, soon};
-use bellwether_tests::environment::earlier_releases;
+use bellwether_tests::environment::{sampled_releases, version_of};
 use bellwether_tests::program::spawn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::process::Command;
 
 use super::*;
 
@@ -161,7 +159,7 @@ async fn clients_that_subscribe_during_a_cut_are_told_so_and_get_the_later_messa
 
 #[tokio::test]
 async fn what_a_released_node_has_published_during_a_cut_is_delivered_or_before_0_4_a_gap() {
-    for earlier in earlier_releases(|_| true) {
+    for earlier in sampled_releases(..) {
         let Some(hosts) = Hosts::of(&["a", "b"]) else { return };
         let released = hosts
             .lab
@@ -179,7 +177,7 @@ async fn what_a_released_node_has_published_during_a_cut_is_delivered_or_before_
         hosts.publish("in-the-cut").await;
         hosts.net.heal();
         let mut output = Transcript::of(subscriber.stdout.take().unwrap());
-        if version_of(&earlier).await < [0, 4, 0] {
+        if version_of(&earlier) < [0, 4, 0] {
             output
                 .until(r#""first":1,"last":1,"count":1,"cause":"unreachable""#)
                 .await;
@@ -188,13 +186,6 @@ async fn what_a_released_node_has_published_during_a_cut_is_delivered_or_before_
             assert!(!before.contains(r#""cause""#), "{before}");
         }
     }
-}
-
-/// The three numbers in what `--version` prints, such as `bellwether 0.4.0 (COMMIT TIME)`.
-async fn version_of(program: &Path) -> [u32; 3] {
-    let printed = Finished::of(Command::new(program).arg("--version")).await.stdout;
-    let mut numbers = printed.split([' ', '.', '\n']).skip(1);
-    std::array::from_fn(|_| numbers.next().unwrap().parse().unwrap())
 }
 
 #[tokio::test]
