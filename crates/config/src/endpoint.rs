@@ -15,13 +15,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use bellwether_catalogue::Message;
 use bellwether_catalogue::alert::Level;
+use bellwether_catalogue::families::alerts::NotificationStatus;
 use bellwether_catalogue::severity::severity_of;
 use bellwether_message::{
     Instance, InstanceError, OrderKey, OrderKeyError, Pattern, Severity, TopicError, named, string_conversions,
 };
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
@@ -129,6 +132,20 @@ fn default_max_requests() -> u32 {
     8
 }
 
+/// Whether a node has published a message to say what an on-call service was told. Programs publish the same type, but
+/// without these fields.
+fn is_receipt(instance: Instance, event: &str, payload: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Fields {
+        alert_key: Option<IgnoredAny>,
+        notice: Option<IgnoredAny>,
+    }
+
+    instance == Instance::Alerts
+        && event == NotificationStatus::TYPE.tag
+        && serde_json::from_slice::<Fields>(payload).is_ok_and(|fields| fields.alert_key.and(fields.notice).is_some())
+}
+
 fn default_severity() -> Severity {
     Severity::Error
 }
@@ -219,10 +236,12 @@ impl Endpoint {
     }
 
     /// Whether a webhook is sent a message with this topic, event tag and payload, if it matches the patterns. Messages
-    /// without a severity are sent.
+    /// without a severity are sent. The receipts of pages count as `info`.
     pub fn takes(&self, instance: Instance, topic: &str, event: &str, payload: &[u8]) -> bool {
         let Some(least) = self.least_severity else { return true };
-        severity_of(instance, topic, event, payload).is_none_or(|severity| severity >= least)
+        severity_of(instance, topic, event, payload)
+            .or_else(|| is_receipt(instance, event, payload).then_some(Severity::Info))
+            .is_none_or(|severity| severity >= least)
     }
 
     /// The escalation level from which on the endpoint gets an alert.

@@ -96,3 +96,45 @@ async fn an_alert_is_resolved_at_the_on_call_service_after_its_sender_was_killed
     patiently("the service gets the end", async || has("resolve") > 0).await;
     assert_eq!((has("trigger"), has("acknowledge"), has("resolve")), (1, 1, 1));
 }
+
+#[tokio::test]
+async fn a_webhook_with_a_severity_gets_no_receipts_of_pages() {
+    let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);
+    let (all, urgent) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
+    let secret = lab.write("secret", SECRET);
+    let webhook =
+        |severity| format!("kind = 'webhook'\npatterns = ['alerts/*']\nmax_requests = 1\nseverity = '{severity}'");
+    let endpoints = [
+        ("pager", &pager, "kind = 'pagerduty'".to_owned()),
+        ("all", &all, webhook("info")),
+        ("urgent", &urgent, webhook("critical")),
+    ];
+    let tables = endpoints.map(|(name, receiver, rest)| {
+        let url = receiver.url("/");
+        format!("[[endpoints]]\nname = '{name}'\nurl = '{url}'\nsecret_file = {secret:?}\n{rest}\n")
+    });
+    let config = lab.write(
+        "bellwether.toml",
+        &format!("reporters.health = false\n{}", tables.concat()),
+    );
+    let node = lab.node("a").with_integration().config(&config).start().await;
+    let first_recipient = async |receiver: &WebhookReceiver| {
+        eventually("a notification arrives", async || {
+            let mut received = receiver.received().into_iter();
+            received.find_map(|webhook| webhook.body["data"].get("recipient").cloned())
+        })
+        .await
+    };
+    node.ask(r#"broadcast alert {"alert_type":"lag","severity":"error","message":"behind"}"#)
+        .await;
+    assert_eq!(first_recipient(&all).await, "pager");
+
+    // What a program says of its own notifications has no severity.
+    let status = r#"{"alert_id":"1","recipient":"ann","delivery_method":"email","status":"sent"}"#;
+    node.run(&format!(
+        "pub alerts notifications {status} --event notification_status"
+    ))
+    .await
+    .expect(0, &[]);
+    assert_eq!(first_recipient(&urgent).await, "ann");
+}
