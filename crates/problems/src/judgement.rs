@@ -5,7 +5,6 @@ use std::fmt;
 use bellwether_message::{NodeId, Severity, Timestamp};
 use serde::Serialize;
 
-use crate::problem::REMEDY;
 use crate::{Check, Kind, Problem};
 
 /// All that is wrong in a mesh.
@@ -60,14 +59,13 @@ pub struct Judged {
 impl From<Problem> for Judged {
     fn from(problem: Problem) -> Self {
         let row = problem.kind.row();
-        let remedy = problem.context.get(REMEDY).and_then(|remedy| remedy.as_str());
         let unchecked = Check::from_name(&problem.subject).filter(|_| problem.kind == Kind::NotChecked);
         Self {
             kind: problem.kind,
             key: problem.key(),
             severity: problem.severity,
             check: unchecked.unwrap_or(row.check),
-            remedy: remedy.unwrap_or(row.remedy).to_owned(),
+            remedy: problem.advice(),
             subject: problem.subject,
             words: problem.words,
             nodes: problem.nodes,

@@ -12,6 +12,7 @@ mod judgement;
 pub mod limits;
 pub mod own;
 mod problem;
+pub mod remedy;
 mod row;
 mod table;
 pub mod words;

@@ -85,7 +85,7 @@ pub struct Row {
     pub delay: Duration,
     /// The kinds from which it can follow. It pages nobody while it only follows from them.
     pub explained_by: &'static [Kind],
-    /// What to do, where the problem itself does not say it.
+    /// What to do, where the problem itself does not say it. Its commands may have [placeholders](crate::remedy).
     pub remedy: &'static str,
     /// The anchor of its section in the runbooks.
     pub runbook: &'static str,

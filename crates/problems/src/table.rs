@@ -235,7 +235,7 @@ table! {
         .doctor(Check::Groups, Level::Warning, "these jobs are never worked on")
         .remedy("the-alert-work_lost",
             "if the node had stopped cleanly, start it with its data directory, and the work goes on; otherwise publish \
-             the messages again. Then end the alert with `bellwether ack KEY --resolution TEXT`");
+             the messages again. Then end the alert with `bellwether ack KEY --resolution done`");
     /// Runs of a process wait for a person.
     ProcessStuck = "process_stuck": Row::new(Condition, Mesh, Error, "stream")
         .doctor(Check::Processes, Level::Warning, "these runs are neither done nor undone")
@@ -306,7 +306,7 @@ table! {
     Other = "other": Row::without_alert(Mesh, Warning, "its alert has a type of its own")
         .prometheus(&["AlertsOpen"])
         .remedy("bellwetheralertsopen",
-            "`bellwether alerts` has the context; `bellwether ack KEY --resolution TEXT` ends an alert");
+            "`bellwether alerts` has the context; `bellwether ack KEY --resolution done` ends an alert");
     /// A list of facts could not be read, or not completely.
     NotChecked = "not_checked": Row::without_alert(Mesh, Warning, "it concerns one request")
         .doctor(Check::Node, Level::Unknown, "there may be further problems")
@@ -407,7 +407,7 @@ table! {
             "each dead letter is a message to which programs can subscribe")
         .doctor(Check::Groups, Level::Warning, "workers could not finish these messages")
         .prometheus(&["DeadLetters"])
-        .remedy("bellwetherdeadletters", "see `bellwether groups dead GROUP`, and then `bellwether groups again`");
+        .remedy("bellwetherdeadletters", "see `bellwether groups dead GROUP`, and then give their ids to `bellwether groups again GROUP`");
     /// Messages wait for an endpoint that is paused, or to which no node can send.
     EndpointHeld = "endpoint_held": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Endpoints, Level::Warning, "the receiver gets no messages or alerts")

@@ -116,13 +116,15 @@ fn work_lost(loss: Loss, inventory: &Inventory) -> Problem {
     }
     let of_streams = Vec::from_iter(items.iter().filter(|item| item.is_of_stream));
     if let Some((first, others)) = of_streams.split_first() {
-        let group = if others.is_empty() {
-            first.name.as_str()
+        let group = &first.name;
+        let likewise = if others.is_empty() {
+            ""
         } else {
-            "GROUP"
+            ", and likewise for the other groups"
         };
         let rewind = format!(
-            "; for the dead letters, `bellwether groups rewind {group} earliest` hands out all that the stream still has again"
+            "; for the dead letters, `bellwether groups rewind {group} earliest` hands out all that the stream still has \
+             again{likewise}"
         );
         message += &rewind;
         remedy += &rewind;

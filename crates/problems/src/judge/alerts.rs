@@ -6,6 +6,7 @@ use bellwether_message::views::report::ListedAlert;
 use bellwether_message::{NodeId, Severity};
 
 use super::Found;
+use crate::problem::REMEDY;
 use crate::words::shortened;
 use crate::{About, Judged, Kind, Problem};
 
@@ -48,11 +49,16 @@ fn problem(alert: &ListedAlert) -> Judged {
         count if count == nodes.clone().count() => Some(SILENCED.to_owned()),
         _ => Some(format!("silenced on {}", shortened(alert.silenced.keys(), ", "))),
     };
+    // The context has the names for the remedy. A program's alert must not put its own advice there.
+    let mut names = alert.context.clone();
+    names.remove(REMEDY);
+    let problem = problem
+        .context(names.into())
+        .nodes(nodes.filter_map(|node| NodeId::new(node).ok()));
     Judged {
         silenced,
         key: alert.key.clone(),
         severity: alert.severity,
-        nodes: nodes.filter_map(|node| NodeId::new(node).ok()).collect(),
         since: Some(alert.raised_at),
         alert_id: Some(alert.alert_id.clone()),
         acknowledged_by: alert.acknowledged_by.clone(),

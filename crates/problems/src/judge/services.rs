@@ -2,6 +2,7 @@
 
 use bellwether_message::Severity;
 use bellwether_message::views::{Service, ServiceHost, ServiceStatus};
+use serde_json::json;
 
 use crate::words::shortened;
 use crate::{Check, Facts, Kind, Problem};
@@ -41,11 +42,14 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
                 .as_ref()
                 .map(|error| format!(": {error}"))
                 .unwrap_or_default();
-            found.push(Problem::new(
-                kind,
-                format!("{store}:{name}"),
-                format!("the subscription {name} of {store} {state}{error}"),
-            ));
+            found.push(
+                Problem::new(
+                    kind,
+                    format!("{store}:{name}"),
+                    format!("the subscription {name} of {store} {state}{error}"),
+                )
+                .context(json!({"store": store, "subscription": name})),
+            );
         }
     }
 }

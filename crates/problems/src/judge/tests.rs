@@ -418,3 +418,31 @@ fn an_on_call_service_that_keeps_failing_is_shown_before_its_alert() {
         assert_eq!(found(&facts), problems);
     }
 }
+
+#[test]
+fn the_remedy_of_an_alert_has_its_names() {
+    let stopped = json!({"stopped_at": NOW, "node": "c", "nodes": ["c", "b"]});
+    for (key, context, commands) in [
+        ("node_failure:c", json!({"epoch": 1}), "run `bellwether forget c`"),
+        (
+            "service_stopped:db",
+            stopped,
+            "run `bellwether forget b`, `bellwether forget c`",
+        ),
+        (
+            "work_lost:c:7",
+            json!({"groups": 1}),
+            "`bellwether ack work_lost:c:7 --resolution done`",
+        ),
+        (
+            "late pay",
+            json!({"remedy": "other"}),
+            "`bellwether ack 'late pay' --resolution done`",
+        ),
+    ] {
+        let mut facts = mesh();
+        alert(&mut facts, key, &json!({"context": context}));
+        let remedy = judge(&facts).problems.remove(0).remedy;
+        assert!(remedy.contains(commands), "{remedy}");
+    }
+}

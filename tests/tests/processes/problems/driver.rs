@@ -17,6 +17,8 @@ use super::stage::{POLL_INTERVAL, Stage, WITNESS, require, wait_for};
 const ONE_CHECK: Duration = Duration::from_secs(7);
 /// How long alerts are watched after a restart. Sources take up to three checks to decide that a problem is over.
 const THREE_CHECKS: Duration = Duration::from_secs(20);
+/// What a remedy must not have in place of a name.
+const PLACEHOLDERS: [&str; 7] = [" NODE", " NAME", " GROUP", " PROCESS", " STORE", " STREAM", "ack KEY"];
 const PERSON: &str = "ann";
 
 /// Checks the problems of a scene from their beginning to their end. `keys` has a key for each row of the scene, separated by
@@ -123,6 +125,9 @@ impl Shown {
                     let has_text = |field| problem[field].as_str().is_some_and(|text| !text.is_empty());
                     let is_right = problem["kind"] == kind_of(key).name()
                         && ["words", "remedy"].into_iter().all(has_text)
+                        && !PLACEHOLDERS
+                            .iter()
+                            .any(|word| problem["remedy"].to_string().contains(word))
                         && has_text("alert_id") == has_alert(key)
                         && problem["acknowledged_by"].as_str() == by;
                     require(is_right, || {

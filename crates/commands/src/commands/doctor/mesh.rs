@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use bellwether_message::Severity;
+use bellwether_problems::remedy::command;
 use bellwether_problems::words::{MAX_NAMED, shortened};
 use bellwether_problems::{Check, Facts, Judged, Judgement, Level};
 
@@ -75,6 +76,10 @@ fn one_each(problems: &[&Judged]) -> Vec<Finding> {
 /// The check `alerts` warns as long as there is an alert, also if another check names its problem.
 fn alerts_elsewhere(problems: &[&Judged]) -> Option<Finding> {
     let with_alert = problems.iter().filter(|problem| problem.alert_id.is_some());
+    let first = with_alert
+        .clone()
+        .min_by_key(|problem| problem.acknowledged_by.is_some())?;
+    let acknowledging = command("bellwether ack KEY", |_| &first.key);
     let keys = shortened(with_alert.map(|problem| &problem.key), ", ");
     let finding = Finding::new(
         Check::Alerts.name(),
@@ -82,8 +87,8 @@ fn alerts_elsewhere(problems: &[&Judged]) -> Option<Finding> {
         format!("other checks describe {keys}"),
     )
     .why("these alerts are not over")
-    .advice("`bellwether ack KEY` tells others that you are on it");
-    (!keys.is_empty()).then_some(finding)
+    .advice(format!("{acknowledging} tells others that you are on it"));
+    Some(finding)
 }
 
 #[cfg(test)]
