@@ -9,6 +9,7 @@ mod place;
 mod queueing;
 mod space;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -46,6 +47,8 @@ pub(crate) struct Router {
     queues: Mutex<Queues>,
     /// The idempotency keys of this node: their random beginning, and the next number.
     keys: (u64, AtomicU64),
+    /// For each stream, the number of the last message that a forwarded append has added.
+    last_forwarded: Mutex<BTreeMap<StreamId, u64>>,
     /// Streams of other nodes that are followed here.
     followed: Mutex<Followed>,
     newly_followed: Notify,
@@ -60,6 +63,7 @@ impl Router {
             space: AppendSpace::default(),
             queues: Mutex::default(),
             keys: (random(&serving.node.cluster), AtomicU64::new(1)),
+            last_forwarded: Mutex::default(),
             followed: Mutex::default(),
             newly_followed: Notify::new(),
         }

@@ -1,24 +1,27 @@
 //! A node that is not the home passes appends on in their order, all that wait together. If the link breaks, it sends them
 //! again: each request has an idempotency key, so nothing is appended twice.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_mesh::NoAnswer;
 use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Router;
 use crate::log::Waiting;
 use crate::questions::{self, AppendHead, Outcomes, Question, Refused, frame, unframe};
-use crate::requests::{Append, AppendError};
+use crate::requests::{Append, AppendError, ReadStream};
 use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
-use crate::rules::{Definition, Expect};
+use crate::rules::{Definition, Expect, StreamId};
 
 /// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
 const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
+
+/// Longest wait for the messages that show who has used a key first. After it, appends count as the first with their keys.
+const COMPARE_WITHIN: Duration = Duration::from_secs(2);
 
 /// What is known of appends that their home has not answered.
 #[derive(Debug, Clone, Copy)]
@@ -65,12 +68,18 @@ impl Router {
             &self.directory.home_of(stream.id).unwrap_or_else(|| stream.home.clone()),
         );
         match answer {
-            Ok(outcomes) => {
-                for ((waiting, mut outcome), had_key) in appends.into_iter().zip(outcomes).zip(had_keys) {
-                    if let Ok(appended) = &mut outcome {
+            Ok((mut outcomes, was_sent_again)) => {
+                for (outcome, had_key) in outcomes.iter_mut().zip(had_keys) {
+                    if let Ok(appended) = outcome {
                         // Without a key of its caller, only this node can have repeated the append.
                         appended.is_repeated &= had_key;
                     }
+                }
+                if was_sent_again {
+                    Box::pin(self.unmark_own_repetitions(stream, &appends, &mut outcomes)).await;
+                }
+                self.note_last_forwarded(stream.id, &outcomes);
+                for (waiting, outcome) in appends.into_iter().zip(outcomes) {
                     let outcome = outcome.map_err(|refused| match refused {
                         Refused::WrongVersion(_) | Refused::WrongLast(..) if waiting.append.is_only_repetition => {
                             AppendError::NotRepeated
@@ -92,19 +101,75 @@ impl Router {
         }
     }
 
+    /// The home also calls an append a duplicate if only this node has sent it twice. So it stays a duplicate only if something
+    /// shows another request: the caller says so, the message is older, or it came from another node or with another payload.
+    async fn unmark_own_repetitions(
+        self: &Arc<Self>,
+        stream: &Definition,
+        appends: &[Waiting],
+        outcomes: &mut Outcomes,
+    ) {
+        let last_before = self.last_forwarded.lock().get(&stream.id).copied().unwrap_or(0);
+        let (mut seen, mut unmarked) = (BTreeSet::new(), BTreeMap::new());
+        for (Waiting { append, .. }, outcome) in appends.iter().zip(outcomes) {
+            // Of two appends with one key that were sent together, the second is a duplicate.
+            if let Ok(appended) = outcome
+                && seen.insert(appended.first)
+                && appended.is_repeated
+                && appended.first > last_before
+                && append.first_sent.is_none()
+                && !append.is_only_repetition
+                && let Some((draft, _)) = append.messages.first()
+            {
+                appended.is_repeated = false;
+                unmarked.insert(appended.first, (draft, appended));
+            }
+        }
+        let comparing = async {
+            while let Some(first) = unmarked.keys().next().copied() {
+                let mut read = ReadStream::new([]);
+                (read.after, read.max) = (first - 1, read.max.min(unmarked.len()));
+                let Ok(page) = self.page_of((stream.id, &stream.name), &stream.home, &read).await else {
+                    return;
+                };
+                for stored in page.messages {
+                    if let Some((draft, appended)) = unmarked.remove(&stored.number) {
+                        let origin = draft.originating_node.as_ref().unwrap_or(self.node.own());
+                        appended.is_repeated = stored.envelope.originating_node() != origin.as_str()
+                            || stored.envelope.payload()[..] != draft.payload[..];
+                    }
+                }
+                // These messages have been removed since.
+                unmarked.retain(|number, _| *number > page.through.max(first));
+            }
+        };
+        let _ = timeout(COMPARE_WITHIN, comparing).await;
+    }
+
+    fn note_last_forwarded(&self, id: StreamId, outcomes: &Outcomes) {
+        let Some(newest) = outcomes.iter().flatten().rfind(|appended| !appended.is_repeated) else {
+            return;
+        };
+        let mut all = self.last_forwarded.lock();
+        // Deleted streams are dropped whenever the list has doubled.
+        if all.insert(id, newest.last).is_none() && all.len().is_power_of_two() {
+            all.retain(|id, _| self.directory.home_of(*id).is_some());
+        }
+    }
+
     /// An idempotency key for an append without one.
     fn next_key(&self) -> String {
         let (random, next) = &self.keys;
         forwarded_key(*random, next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Returns the outcomes. While the home is away, tries again for some seconds.
+    /// Returns the outcomes, and whether an earlier attempt may have arrived. While the home is away, tries again for some seconds.
     async fn send_appends(
         self: &Arc<Self>,
         stream: &Definition,
         appends: &[Waiting],
         messages: &[Envelope],
-    ) -> Result<Outcomes, Unanswered> {
+    ) -> Result<(Outcomes, bool), Unanswered> {
         let (first_sent, mut may_have_arrived, mut lost_at) = (Instant::now(), false, None);
         loop {
             let heads = appends.iter().map(|waiting| {
@@ -139,7 +204,7 @@ impl Router {
                     };
                     return match may_have_arrived && outcomes.iter().all(is_closed) {
                         true => Err(Unanswered::MayHaveArrived),
-                        false => Ok(outcomes),
+                        false => Ok((outcomes, may_have_arrived)),
                     };
                 }
                 // The home is stopping, so all appends are sent again. It may have stored those that have another

@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use bellwether::Node;
+use bellwether::streams::{Append, Expect};
+use bellwether::{Draft, Node, Topic};
 use bellwether_full_stack::net::{Condition, Hosts, Impairment};
 use bellwether_full_stack::workloads::Copies;
 use tokio::task::JoinSet;
@@ -116,4 +117,31 @@ async fn an_append_that_only_its_node_has_sent_twice_is_no_duplicate() {
     fleet.lose_power(&[1]).await;
     append.await.unwrap();
     assert_eq!(ledger.numbers(), [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_lost_answer_only_the_second_request_with_a_key_is_a_duplicate() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    let ledger = Ledger::create(fleet.node(1), "once", Copies::Chosen(2)).await;
+    sleep(Duration::from_secs(2)).await;
+    let queue = |node: &Node, key: &str| {
+        let append = Append::new(Draft::new(Topic::new("once").unwrap(), "entry"), Expect::Any).key(key);
+        node.streams().queue_append(&ledger.name, append).unwrap()
+    };
+    queue(fleet.node(2), "here").await.unwrap();
+    queue(fleet.node(3), "elsewhere").await.unwrap();
+    fleet
+        .net
+        .impose(vec![Condition::new(Hosts::of([1]), Hosts::of([2]), Impairment::Cut)]);
+    let appends = ["new", "here", "elsewhere", "new", "last"].map(|key| queue(fleet.node(2), key));
+    sleep(Duration::from_millis(300)).await;
+    // The home has stored them, so the next home knows all their keys.
+    assert_eq!(queue(fleet.node(3), "next").await.unwrap().last, 6);
+    fleet.lose_power(&[1]).await;
+    let mut answers = Vec::new();
+    for append in appends {
+        let appended = append.await.unwrap();
+        answers.push((appended.last, appended.is_repeated));
+    }
+    assert_eq!(answers, [(4, false), (2, true), (3, true), (4, true), (5, false)]);
 }
