@@ -41,7 +41,8 @@ impl Streams {
         let (node, running) = (&self.0.node, self.0.node.running());
         let state = |(nth, voter): (u32, &NodeId)| match figures {
             Some(_) if *voter == info.home => VoterState::Home,
-            _ if !running.contains(voter) => VoterState::Away,
+            None if !running.contains(voter) && node.misses_gossip() => VoterState::Unknown,
+            _ if !running.contains(voter) && !node.misses_gossip() => VoterState::Away,
             Some(figures) if figures.current_voters.unbounded_shr(nth) & 1 == 1 => VoterState::Current,
             Some(_) => VoterState::Behind,
             None if *voter == info.home => VoterState::Home,

@@ -38,6 +38,9 @@ impl NodeContext {
         if !reached.is_empty() {
             return Some(Doubt::NoLink(own, reached));
         }
+        if lacked.iter().any(|node| !running.contains(node)) && self.misses_gossip() {
+            return Some(Doubt::OneWay(own));
+        }
         let is_unasked = |node: &NodeId| {
             !running.contains(node) && !witnessed.contains_key(node) && mesh.zone_of(node).as_ref() != mesh.zone()
         };
@@ -54,6 +57,20 @@ impl NodeContext {
         }
         let unwritable = those(&|node| running.contains(node) && self.impairments.cannot_write(node));
         (!unwritable.is_empty()).then_some(Doubt::Disks(own, unwritable))
+    }
+
+    /// Whether this node reaches a member, but gets neither its link nor its gossip, as behind a firewall that lets in only
+    /// answers. That member may reach nodes of which this node hears nothing.
+    pub(crate) fn misses_gossip(&self) -> bool {
+        let Some(mesh) = &self.mesh else { return false };
+        let is_gossiped = |node: &NodeId| mesh.unlinked().iter().any(|other| other.node == *node);
+        mesh.members().iter().any(|member| {
+            member.state == MemberState::Alive
+                && member.outbound
+                && !member.inbound
+                && !is_gossiped(&member.node)
+                && self.going(&member.node).is_none()
+        })
     }
 
     /// Those of `nodes` that this node or a member of its zone reaches.

@@ -175,8 +175,12 @@ impl TooFewCopies {
             }
             None => advice(doubt, &format!("start these nodes. {ASK_DOCTOR}"), None),
         };
+        let lacks = match doubt {
+            Some(Doubt::OneWay(node)) => format!("{node} has no link with"),
+            _ => "lacks".to_owned(),
+        };
         format!(
-            "the stream `{name}` needs most of its voters, and lacks {}; {remedy}",
+            "the stream `{name}` needs most of its voters, and {lacks} {}; {remedy}",
             named(&self.missing)
         )
     }

@@ -188,7 +188,7 @@ impl Router {
             if (is_gone || (stream.has_elections() && has_no_home())) && stream.home != *self.node.own() {
                 if matches!(
                     self.node.doubt_about(std::slice::from_ref(&stream.home)),
-                    Some(Doubt::NoLink(..))
+                    Some(Doubt::NoLink(..) | Doubt::OneWay(_))
                 ) {
                     return Err(self.directory.away(stream.id, stream.home));
                 }

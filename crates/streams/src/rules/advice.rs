@@ -19,6 +19,9 @@ pub(crate) enum Doubt {
     NoLink(NodeId, Vec<NodeId>),
     /// A zone is out of reach, and the other zones have not said whether they reach the nodes.
     NoWitness(NodeId),
+    /// The node reaches a member whose gossip does not arrive, so it cannot know who runs. Sent as a doubt that 0.5.0 can read.
+    #[serde(rename(serialize = "no_witness"))]
+    OneWay(NodeId),
     /// The node reaches no majority of the members.
     CutOff(NodeId),
     /// These nodes run, and say that they cannot write.
@@ -98,6 +101,10 @@ pub(crate) fn advice(doubt: Option<&Doubt>, harmless: &str, last_resort: Option<
         Some(Doubt::NoWitness(node)) => {
             format!("{node} is cut off from a zone, where all may be well: run `bellwether doctor` in another zone")
         }
+        Some(Doubt::OneWay(node)) => format!(
+            "other nodes do not reach {node}, so it cannot tell which of them run: check its `advertise`, and allow UDP to it, \
+             or start the seeds with --carry. Until then, let the clients of {node} use another node"
+        ),
         Some(Doubt::CutOff(node)) => format!(
             "{node} may be the one that is cut off, since it reaches no majority of the members: first check its network, and \
              ask another node. Otherwise {usual}"

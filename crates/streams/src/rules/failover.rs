@@ -21,7 +21,7 @@ named! {
         Behind = "behind",
         /// It is not running, as the node that was asked sees it.
         Away = "away",
-        /// It is running, and no home says how far it is.
+        /// It is running, or the node that was asked cannot tell, and no home says how far it is.
         Unknown = "unknown",
     }
 }

@@ -150,7 +150,7 @@ impl Examined<'_> {
             return critical(ProblemKind::NoMajority, words, advice(doubt, &checking, None));
         }
         let words = match doubt {
-            Some(Doubt::NoLink(node, _) | Doubt::NoWitness(node)) => {
+            Some(Doubt::NoLink(node, _) | Doubt::NoWitness(node) | Doubt::OneWay(node)) => {
                 format!("{noun} cannot be used at {node}, which has no link with most of its voters")
             }
             _ => format!("{noun} cannot be used: most of its voters are away"),
@@ -219,7 +219,7 @@ impl Examined<'_> {
             Some(Doubt::NoLink(node, _)) => {
                 format!("{noun} cannot be used at {node}: its home {home} runs, but the two have no link")
             }
-            Some(Doubt::NoWitness(node)) => {
+            Some(Doubt::NoWitness(node) | Doubt::OneWay(node)) => {
                 format!("{noun} cannot be used at {node}, which has no link with its home {home}")
             }
             _ => format!("{noun} cannot be used: its home {home} is away"),
@@ -309,7 +309,7 @@ impl Examined<'_> {
             words,
             remedy: format!(
                 "{more}purge or limit the largest streams of {home} (`bellwether top --view streams --sort files`), or \
-                 move one with `bellwether streams move STREAM NODE`"
+                 give one of them another home with `bellwether streams move`"
             ),
         })
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bellwether::streams::StreamName;
 use bellwether::{Node, NodeId};
+use bellwether_full_stack::net::Hosts;
 use bellwether_full_stack::rng::Rng;
 use bellwether_full_stack::workloads::Copies;
 use bellwether_store::recorded_disk::{DiskFault, RecordedDisk};
@@ -198,5 +199,35 @@ async fn a_home_that_another_member_or_zone_reaches_is_not_given_up() {
             advice.contains("start n2") && advice.contains("delete"),
             "{zones:?}: {advice}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_gets_only_answers_gives_up_no_stream() {
+    let mut fleet = Fleet::plan(&[""; 4]);
+    fleet.net.put_behind_nat(Hosts::of([4]));
+    for host in 1..=3 {
+        fleet.start(host).await;
+    }
+    sleep(HEALED_WITHIN).await;
+    let ledgers = [
+        Ledger::create(fleet.node(2), "voted", Copies::Chosen(2)).await,
+        Ledger::create(fleet.node(2), "single", Copies::Chosen(0)).await,
+    ];
+    fleet.start(4).await;
+    sleep(2 * HEALED_WITHIN).await;
+    let streams = fleet.node(4).streams();
+    for ledger in &ledgers {
+        streams.find(&ledger.name).await.unwrap();
+        sleep(3 * HEALED_WITHIN).await;
+        let advice = advice_at(fleet.node(4), ledger).await.join(". ");
+        assert!(advice.contains("other nodes do not reach n4"), "{advice}");
+        for wrong in ["accept-loss", "delete", "start n2", "start these", "missing"] {
+            assert!(!advice.contains(wrong), "{advice}");
+        }
+        let voters = streams.failover(&ledger.info(fleet.node(4)), None).voters;
+        assert!(voters.iter().all(|voter| voter.state.name() == "unknown"), "{voters:?}");
+        streams.delete(&ledger.name).await.unwrap_err();
+        ledger.check(fleet.node(1), "the refused deletion").await;
     }
 }
