@@ -33,7 +33,7 @@ use tokio::sync::Notify;
 
 pub use self::capacity::FreeCapacity;
 pub use self::catch_up::Waiting;
-pub use self::earlier_epochs::{EarlierEpoch, FeedEnd};
+pub use self::earlier_epochs::{EarlierEpoch, FeedEnd, PublishedUntil};
 pub(crate) use self::exchange::Exchange;
 use self::exchange::Pushed;
 pub use self::feed::{BacklogExtent, FeedWatch};

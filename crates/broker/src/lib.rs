@@ -36,8 +36,8 @@ mod signal;
 pub use self::backlog::BatchTail;
 pub use self::broker::{
     Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, NotPublished, NotStored,
-    PublishError, QueueSeat, Queues, StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch,
-    Waiting, Wakeups,
+    PublishError, PublishedUntil, QueueSeat, Queues, StorageProblem, SubscribeError, SubscriptionInfo, Tap,
+    TapOverflow, TopicWatch, Waiting, Wakeups,
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 pub use self::counters::{Counters, DropReason};

@@ -146,6 +146,17 @@ impl NodeHistory {
         self.files.log(instance, writer).filter(|_| self.covers(instance))
     }
 
+    /// The latest timestamp in the files of an instance, without those of some writers. Does not block.
+    pub(crate) fn latest_except(&self, instance: Instance, is_left_out: impl Fn(&NodeId) -> bool) -> Option<Timestamp> {
+        let others = self
+            .files
+            .pieces(instance)
+            .into_iter()
+            .filter(|(writer, _)| !is_left_out(writer));
+        let times = others.flat_map(|(_, pieces)| pieces).map(|piece| piece.latest_ms);
+        times.max().map(Timestamp::from_millis)
+    }
+
     /// Never returns.
     async fn keep_bounds(self: &Arc<Self>, mut ticks: Interval) {
         let (mut look_at, mut expire_at) = (Instant::now(), Instant::now());

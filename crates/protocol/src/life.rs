@@ -10,6 +10,7 @@ mod registrar;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bellwether_broker::PublishedUntil;
 use bellwether_message::{Epoch, NodeId, Timestamp, ZoneName, named};
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +67,10 @@ pub struct Notice {
     /// The member's earlier epochs, by the latest clock that the writer knows.
     #[serde(default, skip_serializing_if = "EndedEpochs::is_empty")]
     pub earlier: EndedEpochs,
+    /// Until when the member has published, by the index of the instance; `None` where it never has. Empty unless the member has
+    /// said so at a clean stop.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub published: Vec<Option<PublishedUntil>>,
     /// What happens.
     pub parting: Parting,
     /// When it was written, by the clock of its writer.

@@ -182,6 +182,7 @@ async fn every_answer_about_all_nodes_names_a_stopped_member_until_it_is_forgott
     wait_until_linked(&[&web1, &web2]).await;
     let group = r#"PUT /v1/groups/mail {"instance":"events","patterns":["mail"]}"#;
     web1.client().await.call(group).await;
+    web2.client().await.publish("events", "order", "only at web2").await;
     assert_eq!(web2.terminate().await, 0);
     eventually("web2 has stopped", async || state_of(&web1, "web2").await == "stopped").await;
     let listed = web1.run("members --with-absent --format json").await.json();
@@ -197,7 +198,11 @@ async fn every_answer_about_all_nodes_names_a_stopped_member_until_it_is_forgott
     assert_eq!((&listed[0]["in"], &listed[1]["in"]), (&json!(true), &json!(false)));
 
     for is_member in [true, false] {
-        let looked_back = web1.run("sub audit * --since 8h --until now").await;
+        // It has published nothing in these instances.
+        for line in ["sub audit * --since 8h --until now", "alerts --since 1h"] {
+            web1.run(line).await.expect(0, &[]);
+        }
+        let looked_back = web1.run("sub events * --since 8h --until now").await;
         assert_eq!(looked_back.code, Some(i32::from(is_member)), "{}", looked_back.stderr);
         for path in ["/v1/groups/mail", "/v1/keys", "/v1/services"] {
             let answer = web1.client().await.get(path).await.json().to_string();

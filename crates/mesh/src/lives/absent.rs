@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bellwether_broker::Scope;
+use bellwether_broker::{PublishedUntil, Scope};
 use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 use bellwether_protocol::life::{Life, Notice, Parting};
 use bellwether_protocol::member::MemberState;
@@ -93,6 +93,21 @@ impl Mesh {
         let past = self.past_epochs().into_iter().map(|past| past.source);
         let linked = past.chain(self.sources()).map(|source| source.node.clone());
         self.absentees(linked.chain(self.with_notice(|life| life == Life::Forgotten)))
+    }
+
+    /// Until when a node has published, by the index of the instance. Empty unless it has said so at the end of this epoch.
+    pub(crate) fn published_by(&self, node: &NodeId, epoch: Epoch) -> Vec<Option<PublishedUntil>> {
+        let Some(notice) = self.shared.lives.notice_of(node).filter(|notice| notice.epoch == epoch) else {
+            return Vec::new();
+        };
+        // A node that has lost its data directory does not know all its epochs.
+        let unlisted = (self.epochs_before(node, epoch).iter())
+            .filter(|(known, _)| notice.earlier.iter().all(|(listed, _)| listed != *known))
+            .map(|(epoch, end)| PublishedUntil::end_of(epoch, end))
+            .reduce(PublishedUntil::merged);
+        let told = notice.published.into_iter();
+        told.map(|told| told.into_iter().chain(unlisted).reduce(PublishedUntil::merged))
+            .collect()
     }
 
     /// The nodes to which their notices alone give one of the wanted states.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::NodeId;
+use bellwether_broker::PublishedUntil;
+use bellwether_message::{Instance, NodeId};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::life::{Life, MemberLife, Notice, Parting};
@@ -42,6 +43,7 @@ fn notice_about(member: &MemberLife, parting: Parting, mesh: &Mesh, back_within:
     Notice {
         epoch: member.epoch,
         earlier: mesh.epochs_before(&member.node, member.epoch),
+        published: mesh.published_by(&member.node, member.epoch),
         parting,
         since,
         behind_ms: Some(mesh.clock_behind().as_millis() as u64).filter(|ms| *ms > 0),
@@ -108,6 +110,43 @@ impl Mesh {
         *lives.intent.lock() = Some(notice.clone());
         let is_near = |node: &NodeId| self.shared.in_other_zone(node).is_none();
         self.tell(vec![(own.node.clone(), Some(notice))], is_near)
+    }
+
+    /// Adds to the announced stop until when this node has published, so that replays know whether they lack anything of it.
+    /// Call it once all publishes are refused.
+    pub fn announce_published(&self) -> BoxFuture<'static, ()> {
+        let (lives, behind) = (self.lives(), self.clock_behind());
+        let is_lasting = |node: &NodeId| {
+            lives
+                .iter()
+                .any(|of| of.node == *node && of.life.stays() && !of.is_ephemeral)
+        };
+        let mut kept = Vec::from_iter(self.shared.copies.iter().flat_map(|copies| copies.kept_for_others()));
+        kept.retain(|(_, writer, bytes)| *bytes > 0 && !is_lasting(writer));
+        let with_copies = |(instance, own): (Instance, Option<PublishedUntil>)| {
+            // A replay misses a lasting member by itself. Only this node's name stands for the copies of other writers.
+            let held = self
+                .shared
+                .history
+                .as_ref()
+                .and_then(|history| history.latest_except(instance, is_lasting));
+            let is_kept = kept.iter().any(|(of, ..)| *of == instance);
+            let held = held.max(is_kept.then(|| self.shared.broker.timestamp()));
+            let held = held.map(|latest| PublishedUntil::end_of(self.shared.own.epoch, latest));
+            Some(
+                own.into_iter()
+                    .chain(held)
+                    .reduce(PublishedUntil::merged)?
+                    .by_clock(behind),
+            )
+        };
+        let own = Instance::ALL.into_iter().zip(self.shared.broker.published_until());
+        let published = Vec::from_iter(own.map(with_copies));
+        let notice = self.shared.lives.intent.lock().as_mut().map(|notice| {
+            notice.published = published;
+            (self.shared.own.node.clone(), Some(notice.clone()))
+        });
+        self.tell(Vec::from_iter(notice), |_| true)
     }
 
     /// Tells the members that this node no longer retires.

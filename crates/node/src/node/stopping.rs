@@ -269,7 +269,13 @@ impl Node {
                 history.finish(HISTORY_TIMEOUT.min(within / 2)).await;
             }
         };
-        tokio::join!(self.store_messages(plan, within / 2), history);
+        let announced = async {
+            if let Some(mesh) = self.mesh().filter(|_| plan.keeps_waiting) {
+                // A member that misses it learns it from the others.
+                let _ = timeout(within / 4, mesh.announce_published()).await;
+            }
+        };
+        tokio::join!(self.store_messages(plan, within / 2), history, announced);
         // A full disk leaves half of the time to the peers.
         let within = within.saturating_sub(began.elapsed()).max(within / 2);
         match self.mesh() {

@@ -180,6 +180,7 @@ impl Registrar {
                         .map_or(Duration::ZERO, |since| now.saturating_sub(since)),
                 ),
                 behind_ms: None,
+                published: Vec::new(),
                 back_by: None,
                 address: seen.address,
                 may_vote: seen.traits.may_vote,

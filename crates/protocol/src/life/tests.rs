@@ -27,6 +27,7 @@ fn notice(epoch: u64, parting: Parting) -> Notice {
         parting,
         since: CLOCK,
         behind_ms: None,
+        published: Vec::new(),
         back_by: None,
         address: ([10, 0, 0, 1], 7400).into(),
         may_vote: true,

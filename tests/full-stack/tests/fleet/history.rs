@@ -123,6 +123,56 @@ fn now() -> ReplayFrom {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stopped_host_that_has_published_nothing_in_a_period_is_not_missed() {
+    for zones in [["", "", ""], ["far", "near", "near"]] {
+        let mut fleet = Fleet::with_history(&zones).await;
+        fleet.log(3, "a").await;
+        let later = now();
+        fleet.restart(&[3]).await;
+        fleet.terminate(&[3]).await;
+        sleep(SIX_MINUTES).await;
+        for step in ["stopped", "restarted", "forgotten"] {
+            match step {
+                "restarted" => fleet.restart(&[1, 2]).await,
+                "forgotten" => fleet.node(2).forget(&id(3)).await.unwrap(),
+                _ => {}
+            }
+            sleep(HEALED_WITHIN).await;
+            for host in [1, 2] {
+                for from in [ALL, ReplayFrom::Earliest] {
+                    assert_eq!(replayed(&mut fleet.open(host, Audit, from).await).await, "", "{step}");
+                }
+                assert_eq!(fleet.logs(host, later.clone()).await, "", "{step}");
+                assert_eq!(fleet.logs(host, ALL).await, "a end", "{step}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_host_is_missed_if_an_earlier_epoch_has_messages_without_a_copy() {
+    for crashes in [false, true] {
+        let mut fleet = Fleet::with_history(&["", ""]).await;
+        fleet.write(2, Instance::Events, "order");
+        match crashes {
+            true => fleet.lose_power(&[2]).await,
+            false => _ = fleet.terminate(&[2]).await,
+        }
+        fleet.start(2).await;
+        sleep(2 * HEALED_WITHIN).await;
+        fleet.terminate(&[2]).await;
+        sleep(HEALED_WITHIN).await;
+        for (instance, expected) in [(Instance::Events, "lacks:n2"), (Audit, "")] {
+            assert_eq!(
+                replayed(&mut fleet.open(1, instance, ALL).await).await,
+                expected,
+                "{instance} {crashes}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dead_host_is_read_in_any_zone_after_all_others_have_restarted_and_once_it_is_forgotten() {
     for zones in [["", "", ""], ["far", "near", "near"]] {
         let mut fleet = Fleet::with_history(&zones).await;

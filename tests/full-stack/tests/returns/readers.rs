@@ -124,7 +124,8 @@ fn the_epochs_of_a_forgotten_member_outlast_the_nodes_that_have_seen_them() {
 #[test]
 fn a_forgotten_member_is_not_reported_for_epochs_before_the_period() {
     let story = "sell 2, restart 2, wait 40, open 1, close, stop 2, forget 2, open 3, replay 3 20";
-    gets(story, ["| | end? live | end? live"; 2]);
+    // The node has said at its stop that its last epoch has added nothing to its disk.
+    gets(story, ["| | end? live | end? live", "| | live | live"]);
 }
 
 #[test]

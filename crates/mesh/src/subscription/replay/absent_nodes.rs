@@ -114,7 +114,7 @@ impl<'a> ReplayTask<'a> {
     /// The owed epochs of a node that cannot name them, whether they had messages or not.
     pub(super) fn owed_of_absentee(&self, absent: &Absentee, owed: Owed) -> BTreeSet<Epoch> {
         let Source { node, epoch } = &absent.source;
-        let is_owed = owed != Owed::Retained && !self.lacks_nothing_of(absent);
+        let is_owed = owed != Owed::Retained && !self.lacks_nothing_of(absent) && !self.has_published_nothing(absent);
         let Some(mesh) = self.mesh_for_programs().filter(|_| is_owed) else {
             return BTreeSet::new();
         };
@@ -155,15 +155,37 @@ impl<'a> ReplayTask<'a> {
         }
     }
 
+    /// Whether a node has said at its clean stop that none of its messages is owed.
+    fn has_published_nothing(&self, Absentee { source, fate }: &Absentee) -> bool {
+        let Some(mesh) = self.mesh.filter(|_| *fate != Fate::Unreached) else {
+            return false;
+        };
+        let published = mesh.published_by(&source.node, source.epoch);
+        match (published.get(self.instance.index()), self.account.of(&source.node)) {
+            (Some(None), _) => true,
+            (Some(Some(until)), Some(Owed::Since(time))) => until.is_before(time),
+            (Some(Some(until)), Some(Owed::From(first))) => until.epoch() < first,
+            _ => false,
+        }
+    }
+
     /// The nodes that may have messages which the replay lacks. A member that has none is still awaited: it may have been
     /// started again behind a cut.
     pub(super) fn lacking(&self) -> Vec<NodeId> {
         let mut lacking = &self.incomplete | &self.uncopied;
         if let Some(mesh) = self.mesh.filter(|_| !lacking.is_empty()) {
-            for absent in mesh.absentees(lacking.clone()) {
-                if self.lacks_nothing_of(&absent) && !self.given_up.contains(&absent.source.node) {
+            let (absentees, mut quiet) = (mesh.absentees(lacking.clone()).into_iter(), BTreeSet::new());
+            for absent in absentees.filter(|absent| !self.given_up.contains(&absent.source.node)) {
+                if self.lacks_nothing_of(&absent) {
                     lacking.remove(&absent.source.node);
+                } else if self.undated.is_none() && self.has_published_nothing(&absent) {
+                    // An undated replay lacks the time of its first message, which may be of another instance.
+                    quiet.insert(absent.source.node);
                 }
+            }
+            // A node without messages of its own may hold the history of another node that is lacking.
+            if !self.history.is_read || lacking.is_subset(&quiet) {
+                lacking = &lacking - &quiet;
             }
         }
         lacking.extend(self.history.unlisted.iter().cloned());
