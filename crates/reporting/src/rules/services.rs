@@ -151,11 +151,6 @@ impl Entry {
         self.is_check || self.missed_after_ms.is_some()
     }
 
-    /// Whether it is a declared job of which no result is known yet.
-    pub fn awaits_first_run(&self) -> bool {
-        self.missed_after_ms.is_some() && self.last_known_status() == ServiceStatus::Unknown
-    }
-
     /// Its status or, while that is unknown, its previous status.
     pub fn last_known_status(&self) -> ServiceStatus {
         self.previous

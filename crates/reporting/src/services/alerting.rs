@@ -84,11 +84,11 @@ fn check_kind(node: &ServicesPart, kind: Kind, troubles: &mut Troubles) {
             table
                 .lock()
                 .of(service)
-                .filter(|entry| !entry.awaits_first_run())
-                .map(Entry::last_known_status),
+                .map(Entry::last_known_status)
+                .filter(|status| *status != ServiceStatus::Unknown),
         );
         let ends_it = |status: &ServiceStatus| match kind_of(*status) {
-            None => *status != ServiceStatus::Unknown,
+            None => true,
             // A service that has got worse keeps its warning until it has the other alert.
             Some(other) => other != kind && (other == Kind::ServiceDegraded || has_alert(other, service)),
         };

@@ -179,11 +179,14 @@ fn card(node: &ServicesPart, version: u64) -> Card {
     let checked = table.entries().filter(|entry| entry.is_configured());
     let severities =
         checked.filter_map(|entry| Some((entry.service.clone(), table.check_alert(&entry.service).severity?)));
-    let reported = table.entries().filter(|entry| !entry.is_check).map(|entry| Reported {
-        key: entry.key(),
-        interval_ms: entry.interval_ms,
-        last_report: entry.last_report,
-    });
+    let reported = table
+        .entries()
+        .filter(|entry| !entry.is_configured())
+        .map(|entry| Reported {
+            key: entry.key(),
+            interval_ms: entry.interval_ms,
+            last_report: entry.last_report,
+        });
     Card {
         node: node.id().clone(),
         version: (node.epoch(), version),
