@@ -19,6 +19,8 @@ pub mod rules;
 pub mod services;
 pub mod subscription_health;
 pub mod subsystems;
+#[doc(hidden)]
+pub mod systemctl;
 
 pub use self::context::InstanceInfo;
 pub use self::node::ReportingNode;

@@ -45,7 +45,8 @@ pub(crate) mod mounts;
 pub mod resources;
 pub mod stale_failures;
 pub mod threshold;
-pub(crate) mod units;
+#[doc(hidden)]
+pub mod units;
 
 pub mod alert_book;
 pub mod budget;

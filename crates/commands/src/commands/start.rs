@@ -12,7 +12,6 @@ mod reload;
 mod revoked_file;
 mod shipper_watch;
 mod stopping;
-mod systemctl;
 
 use std::convert::Infallible;
 use std::path::Path;

@@ -4,18 +4,18 @@
 //! or were started since the previous look, are asked about.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
 use bellwether_config::IntegrationSettings;
 use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
-use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::reporters::ReportersPart;
 use crate::rules::units::{UnitState, UnitTrouble, UnitWatch, is_meant};
+use crate::systemctl::{Properties, in_shell, systemctl};
 
 /// Units of a host with an alert of their own. Further units share one alert, whose unit is [`FURTHER`].
 const MAX_ALERTS: usize = 20;
@@ -44,7 +44,8 @@ pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
     loop {
         ticks.tick().await;
         node.integration.until_enabled().await;
-        match look(&node, &mut watch, &mut started).await {
+        let looked = timeout(ANSWER_WITHIN, look(&node, &mut watch, &mut started)).await;
+        match looked.unwrap_or_else(|_| Err(io::Error::other("systemd does not answer"))) {
             Ok(()) => {
                 failures = 0;
                 keeper.end(unwatched(&node, "sees its units again"));
@@ -54,10 +55,7 @@ pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
             Err(reason) => {
                 failures += 1;
                 if failures >= FAILED_LOOKS {
-                    keeper.hold(unwatched(
-                        &node,
-                        &format!("cannot ask systemd for failed units: {reason}"),
-                    ));
+                    keeper.hold(unwatched(&node, &format!("does not see its units: {reason}")));
                 }
             }
         }
@@ -90,17 +88,13 @@ fn recalled(node: &ReportersPart) -> UnitWatch {
     watch
 }
 
-async fn look(
-    node: &ReportersPart,
-    watch: &mut UnitWatch,
-    started: &mut BTreeMap<String, PathBuf>,
-) -> Result<(), String> {
+async fn look(node: &ReportersPart, watch: &mut UnitWatch, started: &mut BTreeMap<String, PathBuf>) -> io::Result<()> {
     let is_wanted = |unit: &str| {
         let settings = node.integration.settings.borrow();
         let mut excepted = settings.except_units.iter().chain(&settings.checked_units);
         unit != SHIPPER && !excepted.any(|pattern| is_meant(pattern, unit))
     };
-    let listed = systemctl([
+    let listed = systemctl(&[
         "list-units",
         "--all",
         "--full",
@@ -127,30 +121,22 @@ async fn look(
     }
     let asked = Vec::from_iter(asked.iter().map(String::as_str).filter(|unit| is_wanted(unit)));
     for units in asked.chunks(UNITS_AT_ONCE) {
-        let shown = systemctl([&["show", "--property=Id,ActiveState,NRestarts,Job", "--"], units].concat()).await?;
-        for (unit, state, restarts) in shown.split("\n\n").filter_map(state_in) {
-            watch.on_state(unit, state, restarts, node.uptime());
+        for unit in Properties::of_units(units).await? {
+            watch.on_state(unit.get("Id"), state_of(&unit), Some(unit.restarts()), node.uptime());
         }
     }
     watch.retain(is_wanted, node.uptime());
     Ok(())
 }
 
-/// Reads the name, the state and the restarts of a unit from its lines of `systemctl show`.
-fn state_in(shown: &str) -> Option<(&str, UnitState, Option<u32>)> {
-    let value = |name: &str| shown.lines().find_map(|line| line.strip_prefix(name));
-    let state = match value("ActiveState=")? {
+fn state_of(unit: &Properties) -> UnitState {
+    match unit.get("ActiveState") {
         "failed" => UnitState::Failed,
-        "active" | "reloading" => UnitState::Running,
+        _ if unit.is_active() => UnitState::Running,
         // With a job, it waits for its start, as during a boot.
-        "inactive" if value("Job=").is_none_or(str::is_empty) => UnitState::Stopped,
+        "inactive" if unit.get("Job").is_empty() => UnitState::Stopped,
         _ => UnitState::Changing,
-    };
-    Some((
-        value("Id=")?,
-        state,
-        value("NRestarts=").and_then(|count| count.parse().ok()),
-    ))
+    }
 }
 
 /// The id of the present start of each running service. The folder is in memory, so this does not block.
@@ -167,33 +153,13 @@ fn invocations() -> BTreeMap<String, PathBuf> {
     started.collect()
 }
 
-async fn systemctl(arguments: impl IntoIterator<Item = &str>) -> Result<String, String> {
-    let mut command = Command::new("systemctl");
-    // The environment of the node may have its secret, and settings that change the output.
-    command
-        .env_clear()
-        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-    match timeout(ANSWER_WITHIN, command.output()).await {
-        Ok(Ok(output)) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        Ok(Ok(output)) => Err(String::from_utf8_lossy(&output.stderr)
-            .lines()
-            .next()
-            .unwrap_or("systemctl has failed")
-            .to_owned()),
-        Ok(Err(err)) => Err(format!("systemctl: {err}")),
-        Err(_) => Err("it does not answer".to_owned()),
-    }
-}
-
 fn problems(node: &ReportersPart, watch: &UnitWatch) -> Vec<Problem> {
     let (own, open) = (node.id(), node.keeper().subjects(Kind::UnitFailing));
     let problem = |unit: &str, words: String| {
         Problem::new(Kind::UnitFailing, format!("{own}:{unit}"), words).context(json!({"unit": unit, "node": own}))
     };
     let mut problems = Vec::from_iter(watch.troubles().map(|(unit, trouble)| {
-        // The backslash is the only character of a unit's name that means something to a shell.
-        let advice = format!("To do: read `journalctl -e -u {}` on {own}", unit.replace('\\', "\\\\"));
+        let advice = format!("To do: read `journalctl -e -u {}` on {own}", in_shell(unit));
         match trouble {
             UnitTrouble::Failed => problem(unit, format!("{unit} has failed on {own}. {advice}")),
             UnitTrouble::Restarting(steady_after) => {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::wildcard::Wildcard;
 
 /// A unit keeps restarting if systemd has restarted it this often within [`RESTARTS_WITHIN`].
-const RESTARTS: usize = 3;
-const RESTARTS_WITHIN: Duration = Duration::from_mins(15);
+pub const RESTARTS: u32 = 3;
+pub const RESTARTS_WITHIN: Duration = Duration::from_mins(10);
 /// A unit that kept restarting is well once it has been seen to run for this long, and for as long as those restarts took.
 const STEADY_AFTER: Duration = Duration::from_secs(50);
 
@@ -106,10 +106,11 @@ impl Followed {
         };
         self.running_since = None;
         self.restarts
-            .extend(std::iter::repeat_n(now, (new as usize).min(RESTARTS)));
-        self.restarts.drain(..self.restarts.len().saturating_sub(RESTARTS));
+            .extend(std::iter::repeat_n(now, new.min(RESTARTS) as usize));
+        self.restarts
+            .drain(..self.restarts.len().saturating_sub(RESTARTS as usize));
         let took = now.saturating_sub(self.restarts.front().copied().unwrap_or(now));
-        if new > 0 && self.restarts.len() == RESTARTS && took <= RESTARTS_WITHIN {
+        if new > 0 && self.restarts.len() == RESTARTS as usize && took <= RESTARTS_WITHIN {
             self.trouble = Some(UnitTrouble::Restarting(took.max(STEADY_AFTER)));
         }
     }

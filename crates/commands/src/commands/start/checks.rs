@@ -17,6 +17,7 @@ use bellwether::Node;
 use bellwether::config::{CheckKind, CheckOptions, CheckSettings, Probe};
 use bellwether::services::ServiceStatus;
 use bellwether_message::views::CheckRun;
+use bellwether_reporting::systemctl::{Properties, since_boot};
 use bellwether_text::shortened;
 use bellwether_transport::TlsClient;
 use serde_json::{Map, json};
@@ -29,7 +30,6 @@ use self::certificate::{Certificate, CertificateHistory};
 use self::http::HttpRun;
 use self::processes::Processes;
 use self::unit::UnitHistory;
-use super::systemctl::{Properties, since_boot};
 
 /// Part of a command's output that is published, in bytes. Even with escapes it fits the details that a node keeps.
 const OUTPUT_BYTES: usize = 400;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bellwether::Node;
 use bellwether_problems::{Kind, Problem};
+use bellwether_reporting::systemctl::{Properties, is_host_stopping, since_boot};
 use bellwether_text::shortened;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::systemctl::{Properties, is_host_stopping, since_boot};
 use crate::commands::publish::NOT_SHIPPING;
 use crate::settings::is_in_unit;
 

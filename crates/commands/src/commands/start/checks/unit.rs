@@ -4,14 +4,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bellwether::services::ServiceStatus::{Healthy, Unhealthy};
+use bellwether_reporting::rules::units::{RESTARTS, RESTARTS_WITHIN};
+use bellwether_reporting::systemctl::{Properties, in_shell};
 
 use super::Finding;
-use crate::commands::start::systemctl::Properties;
 
-/// A unit keeps restarting if it has had this number of restarts within [`RESTARTS_WITHIN`].
-const RESTARTS: u32 = 3;
-const RESTARTS_WITHIN: Duration = Duration::from_mins(10);
-/// It has recovered when it has run for as long as these restarts took, and at least for this time.
+/// A unit that kept restarting has recovered when it has run for as long as its last restarts took, and at least for this time.
 const MIN_CALM: Duration = Duration::from_secs(30);
 
 /// What the earlier runs of the check have seen.
@@ -36,8 +34,10 @@ impl UnitHistory {
             _ if unit.is_active() => return (Healthy, format!("{name} {state}")),
             _ => state,
         };
-        let in_shell = name.replace('\\', r"\\");
-        (Unhealthy, format!("{name} {trouble}; see `journalctl -u {in_shell}`"))
+        (
+            Unhealthy,
+            format!("{name} {trouble}; see `journalctl -u {}`", in_shell(name)),
+        )
     }
 
     fn note_restarts(&mut self, unit: &Properties, now: Duration) {
