@@ -401,8 +401,7 @@ impl AlertBook {
 
     /// Looks up an alert by an id or, failing that, the latest alert with this key.
     pub fn find(&self, id_or_key: &str) -> Option<AlertView> {
-        self.get(id_or_key)
-            .or_else(|| in_order(self.entries_of(id_or_key).collect()).pop())
+        self.get(id_or_key).or_else(|| self.latest_listed(id_or_key))
     }
 
     /// Whether an alert with this key is kept that is not over.

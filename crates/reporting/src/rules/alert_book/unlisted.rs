@@ -7,7 +7,7 @@ use bellwether_message::Timestamp;
 use super::alert::{Acknowledgement, Moment, compared_key};
 use super::entry::Entry;
 use super::record::Record;
-use super::{AlertBook, AlertView, EarlyUpdate};
+use super::{AlertBook, AlertView, EarlyUpdate, in_order};
 
 impl AlertBook {
     /// Looks up an alert that has expired before it was over, by its id or key.
@@ -47,6 +47,14 @@ impl AlertBook {
     pub fn awaits_recovery(&self, key: &str, node: &str) -> bool {
         let unlisted = self.records.get(compared_key(key)).and_then(Record::unlisted);
         self.fails_at(key, node) || unlisted.is_some_and(|entry| entry.fails_at(node))
+    }
+
+    /// The latest alert with this key, unless that is unlisted. A node that was away may still list an earlier alert as over,
+    /// which must not take the resolution of the later alert.
+    pub(super) fn latest_listed(&self, key: &str) -> Option<AlertView> {
+        let until = self.records.get(key)?.unlisted_until();
+        let is_current = |entry: &Entry<'_>| !entry.is_over() || Some(entry.last()) >= until;
+        in_order(self.entries_of(key).filter(is_current).collect()).pop()
     }
 
     /// Records the acknowledgement of an alert that is not listed: it has expired, or has not arrived.

@@ -96,6 +96,17 @@ fn an_expired_alert_ends_only_by_a_clear_or_a_resolution_at_every_node() {
 }
 
 #[test]
+fn a_key_does_not_name_an_ended_alert_in_place_of_a_later_alert_that_has_expired() {
+    let (mut one, mut away) = (after("0 raise 1 k error, 1 clear k, 10 raise 2 k error"), book());
+    learn(&mut away, &sent(&one, 10), 10);
+    apply(&mut one, "11 ack 2 ann, 71 expire");
+    learn(&mut away, &sent(&one, 80), 80);
+    assert_eq!(shown(&away), "1 cleared 1");
+    assert_eq!(away.find("k"), None);
+    assert_eq!(away.unlisted("k").unwrap().alert_id, "2");
+}
+
+#[test]
 fn an_end_is_known_after_its_alert_has_left_the_list() {
     for end in ["clear k", "resolve 1 ann"] {
         let book = after(&format!("0 raise 1 k error, 1 {end}, 61 expire"));
