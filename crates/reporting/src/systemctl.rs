@@ -75,10 +75,11 @@ pub fn in_shell(unit: &str) -> String {
 /// Runs `systemctl`, and returns its output.
 pub(crate) async fn systemctl(arguments: &[&str]) -> io::Result<String> {
     let mut command = Command::new("systemctl");
-    // The environment of the node may have its secret, and settings that change the output.
-    command
-        .env_clear()
-        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    // The environment of the node may have its secret, and settings that change the output. With `env_clear`, the standard
+    // library would fork the whole node to search the path.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name != "PATH") {
+        command.env_remove(name);
+    }
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let reason = match command.output().await {
         Ok(output) if output.status.success() => return Ok(String::from_utf8_lossy(&output.stdout).into_owned()),

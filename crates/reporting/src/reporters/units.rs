@@ -25,12 +25,24 @@ const UNITS_AT_ONCE: usize = 256;
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// Looks that must fail in a row before that is a problem. systemd does not answer during its own upgrade.
 const FAILED_LOOKS: u32 = 3;
+/// Looks that are left out in a row while no service starts or ends. Other units, such as timers, can fail without that sign.
+const SKIPPED_LOOKS: u32 = 2;
 /// Exists on a host that systemd has booted (sd_booted(3)).
 const BOOTED: &str = "/run/systemd/system";
 /// Has a link `invocation:UNIT` for each running unit, whose target changes with each start.
 const INVOCATIONS: &str = "/run/systemd/units";
 /// The shipper of the journal has a problem of its own.
 const SHIPPER: &str = "bellwether-journal.service";
+
+/// What one look at the units leaves for the next.
+#[derive(Default)]
+struct PreviousLook {
+    /// The result of [`invocations`].
+    started: BTreeMap<String, PathBuf>,
+    /// The units with a check, as the checks name them and as systemd does: `sshd` may be an alias of `ssh`.
+    checked: Vec<String>,
+    checked_ids: Vec<String>,
+}
 
 /// Looks at every interval. Ends on a host without systemd.
 pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
@@ -39,12 +51,26 @@ pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
     while !keeper.is_ready() {
         ticks.tick().await;
     }
-    let (mut watch, mut started, mut failures) = (recalled(&node), invocations(), 0);
+    let mut previous = PreviousLook {
+        started: invocations(),
+        ..PreviousLook::default()
+    };
+    let (mut watch, mut failures, mut last_change, mut skipped) = (recalled(&node), 0, None, 0);
     let mut ticks = node.interval(settings.health_interval.max(Duration::from_secs(1)));
     loop {
         ticks.tick().await;
         node.integration.until_enabled().await;
-        let looked = timeout(ANSWER_WITHIN, look(&node, &mut watch, &mut started)).await;
+        let change = Path::new(INVOCATIONS)
+            .metadata()
+            .and_then(|folder| folder.modified())
+            .ok();
+        let is_quiet = change.is_some() && change == last_change && failures == 0 && watch.troubles().next().is_none();
+        if is_quiet && skipped < SKIPPED_LOOKS {
+            skipped += 1;
+            continue;
+        }
+        (last_change, skipped) = (change, 0);
+        let looked = timeout(ANSWER_WITHIN, look(&node, &mut watch, &mut previous)).await;
         match looked.unwrap_or_else(|_| Err(io::Error::other("systemd does not answer"))) {
             Ok(()) => {
                 failures = 0;
@@ -88,10 +114,26 @@ fn recalled(node: &ReportersPart) -> UnitWatch {
     watch
 }
 
-async fn look(node: &ReportersPart, watch: &mut UnitWatch, started: &mut BTreeMap<String, PathBuf>) -> io::Result<()> {
+async fn look(node: &ReportersPart, watch: &mut UnitWatch, previous: &mut PreviousLook) -> io::Result<()> {
+    let checked = node.integration.settings.borrow().checked_units.clone();
+    if checked != previous.checked {
+        let units = Properties::of_units(&Vec::from_iter(checked.iter().map(String::as_str))).await;
+        // A check reports by itself that systemd does not know its unit.
+        let ids = units.iter().flatten().map(|unit| unit.get("Id").to_owned());
+        (previous.checked, previous.checked_ids) = (checked, ids.collect());
+    }
+    let PreviousLook {
+        started,
+        checked,
+        checked_ids,
+    } = previous;
     let is_wanted = |unit: &str| {
         let settings = node.integration.settings.borrow();
-        let mut excepted = settings.except_units.iter().chain(&settings.checked_units);
+        let mut excepted = settings
+            .except_units
+            .iter()
+            .chain(checked.iter())
+            .chain(checked_ids.iter());
         unit != SHIPPER && !excepted.any(|pattern| is_meant(pattern, unit))
     };
     let listed = systemctl(&[
