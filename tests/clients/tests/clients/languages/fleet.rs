@@ -35,11 +35,12 @@ async fn the_program_in_go_and_the_others_read_each_other_resume_and_tell_of_gap
     let b = lab.node("b").with_nats().seed(a.mesh());
     let mut nodes = [a, b.variable("BELLWETHER_LOGGING_BACKLOG_MESSAGES", "16").start().await];
     wait_until_linked(&nodes).await;
-    tokio::spawn(in_rust::run(nodes[0].url()));
     let mut programs = Vec::new();
     for language in ["go", "python", "javascript"] {
         programs.extend(start(&lab, &nodes, (language, SECTION)).await);
     }
+    // Last: compiling the program in Go can take longer than a node retains a log entry.
+    tokio::spawn(in_rust::run(nodes[0].url()));
     let reporters = programs.len() + 1;
     let mut all_print = async |text: &str, count: usize| {
         for program in &mut programs {
