@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, Life, NoAnswer, Subject, Wire};
+use bellwether_mesh::{Lane, Life, Mesh, NoAnswer, Subject, Wire};
 use bellwether_message::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -114,7 +114,6 @@ fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
     state
 }
 
-/// The state of a node that has not answered.
 fn state_by_card(card: Card) -> NodeState {
     let mut state = NodeState::default();
     state.cards.push(card.clone());
@@ -124,19 +123,36 @@ fn state_by_card(card: Card) -> NodeState {
     state
 }
 
-/// The state of a node that is missing together with the nodes that have its card.
-fn state_by_profile(node: &ServicesPart, missing: &NodeId, wanted: &Wanted) -> Option<NodeState> {
-    let profile = node.uses.profile_of(missing.as_str())?;
-    let services = profile.services.into_iter().filter(|service| wanted.includes(service));
-    let mut state = state_by_card(Card {
+/// The state of a node that has not answered, from its newest `card` and its profile. If the node is missing together with its
+/// deputies, there is no card, or only an older card at a former deputy.
+fn state_of_missing(node: &ServicesPart, missing: &NodeId, card: Option<Card>, wanted: &Wanted) -> Option<NodeState> {
+    // The profile may lag behind the card that a node hands over at its stop.
+    let is_last = |card: &Card| {
+        let mut absent = node.mesh().into_iter().flat_map(Mesh::absent_lives);
+        card.version.1 == u64::MAX && absent.any(|life| life.node == *missing && life.epoch == card.version.0)
+    };
+    let Some(profile) = node
+        .uses
+        .profile_of(missing.as_str())
+        .filter(|_| !card.as_ref().is_some_and(is_last))
+    else {
+        return card.map(state_by_card);
+    };
+    let is_whole = card.is_some() || !profile.has_more;
+    let mut card = card.unwrap_or_else(|| Card {
         tags: profile.tags,
-        services: services
-            .map(|service| (service, missing.to_string(), USUAL_TOPIC.to_owned()))
-            .collect(),
         ..Card::blank(missing.clone())
     });
+    let on_card = BTreeSet::from_iter(card.services.iter().map(|(service, ..)| service.clone()));
+    let further = profile
+        .services
+        .difference(&on_card)
+        .filter(|service| wanted.includes(service));
+    card.services
+        .extend(further.map(|service| (service.clone(), missing.to_string(), USUAL_TOPIC.to_owned())));
+    let mut state = state_by_card(card);
     // A card that lacks a service would end the alert about that service.
-    state.cards.retain(|_| !profile.has_more);
+    state.cards.retain(|_| is_whole);
     Some(state)
 }
 
@@ -181,12 +197,25 @@ fn forget_here(node: &ServicesPart, Forget { service, node: host }: &Forget) -> 
         .is_none_or(|host| host == node.id().as_str())
         .then_some(service.as_str());
     let mut hosts = removing(node, here, |table| table.remove(service, host));
+    let nodes_with_service = || {
+        let cards = node.state.cards.lock();
+        let has_it = |card: &&Card| card.services.iter().any(|(name, ..)| Service::is_named(name, service));
+        BTreeSet::from_iter(cards.all().filter(has_it).map(|card| card.node.clone()))
+    };
+    let before = nodes_with_service();
     hosts.extend(
         node.state
             .cards
             .lock()
             .remove(service, host, |other| living.has_node(other)),
     );
+    // Otherwise the profile would fill the service in again.
+    for away in before
+        .difference(&nodes_with_service())
+        .filter(|other| !living.has_node(other))
+    {
+        node.uses.remove_from_profile(away.as_str(), service);
+    }
     hosts
 }
 
@@ -290,15 +319,10 @@ impl Services {
         let (mut states, missing) = self.ask_others(&STATE, wanted).await;
         states.insert(self.node.id().clone(), own);
         let mut cards: Vec<Card> = states.values_mut().flat_map(|state| state.cards.drain(..)).collect();
-        cards.retain(|card| missing.contains(&card.node));
         cards.sort_by_key(Card::newness);
-        for card in cards {
-            states.insert(card.node.clone(), state_by_card(card));
-        }
         for node in &missing {
-            if !states.contains_key(node) {
-                states.extend(state_by_profile(&self.node, node, wanted).map(|state| (node.clone(), state)));
-            }
+            let newest = cards.iter().rfind(|card| card.node == *node).cloned();
+            states.extend(state_of_missing(&self.node, node, newest, wanted).map(|state| (node.clone(), state)));
         }
         (states, missing)
     }

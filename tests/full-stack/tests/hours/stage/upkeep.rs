@@ -245,16 +245,25 @@ fn a_host_that_is_set_up_anew_is_expected_to_have_its_services_unless_it_was_for
 
 #[test]
 fn a_service_stays_listed_when_its_host_dies_with_both_nodes_that_have_its_card() {
-    play(5, async |stage| {
-        stage.report_cart(&[5], "healthy", json!({})).await;
-        let ranked = stage.fleet.node(5).mesh().unwrap().ranked_for("n5");
-        let others = Vec::from_iter(ranked.iter().map(crate::hosts::number).filter(|host| *host != 5));
-        stage.kill(&[5, others[0], others[1]]).await;
-        stage.pass_minute().await;
-        stage.expect_cart("1 unknown").await;
-        let done = stage.fleet.node(others[2]).services().forget("cart", None).await;
-        assert_eq!(Vec::from_iter(done.forgotten), ["n5"]);
-        stage.pass_minute().await;
-        stage.expect_cart("").await;
-    });
+    for has_restarted in [false, true] {
+        play(5, async move |stage| {
+            // A stop leaves a card without `cart` at all other nodes.
+            if has_restarted {
+                stage.pass_minute().await;
+                stage.stop(&[5]).await;
+                stage.start(&[5]).await;
+                stage.pass_minute().await;
+            }
+            stage.report_cart(&[5], "healthy", json!({})).await;
+            let ranked = stage.fleet.node(5).mesh().unwrap().ranked_for("n5");
+            let others = Vec::from_iter(ranked.iter().map(crate::hosts::number).filter(|host| *host != 5));
+            stage.kill(&[5, others[0], others[1]]).await;
+            stage.pass_minute().await;
+            stage.expect_cart("1 unknown").await;
+            let done = stage.fleet.node(others[2]).services().forget("cart", None).await;
+            assert_eq!(Vec::from_iter(done.forgotten), ["n5"]);
+            stage.pass_minute().await;
+            stage.expect_cart("").await;
+        });
+    }
 }
