@@ -190,7 +190,7 @@ table! {
     ServiceHealthFailure = "service_health_failure": Row::new(Condition, Client, Error, "status").after_seconds(30)
         .doctor(Check::Services, Level::Warning, "it has reported so, has stopped to report, or its check fails")
         .remedy("the-alert-service_health_failure",
-            "repair it; if it is gone for good, run `bellwether services NAME --forget`");
+            "repair it; if it is gone for good, remove its check, or if it has none, run `bellwether services NAME --forget`");
     /// A service works, but not well, or its check exits with 1.
     ServiceDegraded = "service_degraded": Row::new(Condition, Client, Warning, "grace_ms").after_seconds(30)
         .doctor(Check::Services, Level::Warning, "it has reported so, or its check has")
