@@ -43,16 +43,6 @@ async fn copies_are_complete(nodes: &[Node]) {
     }
 }
 
-/// Waits until a node that has started without files knows that no other node has earlier messages of it.
-async fn has_lost_nothing(lab: &Lab, name: &str) {
-    let folder = lab.folder().join(format!("{name}/feeds/audit/{name}"));
-    until("it has looked for lost messages", || {
-        let mut files = fs::read_dir(&folder).unwrap();
-        !files.any(|file| file.unwrap().file_name().to_string_lossy().ends_with(".lost"))
-    })
-    .await;
-}
-
 /// Replays on all nodes. Each has to deliver exactly this.
 async fn replays(nodes: &[Node], from: ReplayFrom, expected: &[&str]) {
     for node in nodes {
@@ -120,11 +110,10 @@ async fn messages_are_read_from_copies_and_come_back_to_their_writer() {
     replays(&nodes, ReplayFrom::Earliest, &all).await;
     copies_are_complete(&nodes).await;
     let [a, b, c] = nodes;
-    tokio::join!(has_lost_nothing(&lab, "b"), has_lost_nothing(&lab, "c"));
     b.shutdown().await;
     c.shutdown().await;
-    // Both have said at their stop that they have published nothing.
-    let alone = ["a1", "a2", "a3", "ended a6", "a1", "live 4 []"];
+    // No copy shows that b and c have published nothing.
+    let alone = ["a1", "a2", "a3", "ended a6", "a1", "live 4 [b c]"];
     replays(std::slice::from_ref(&a), ReplayFrom::Earliest, &alone).await;
     a.shutdown().await;
 
@@ -210,10 +199,9 @@ async fn a_copy_that_was_begun_without_lost_messages_gets_them_too() {
     })
     .await;
     let [a, b, c] = nodes;
-    has_lost_nothing(&lab, "b").await;
     a.shutdown().await;
     b.shutdown().await;
-    let all = ["a1", "ended a1", "a1", "ended a1", "live 2 []"];
+    let all = ["a1", "ended a1", "a1", "ended a1", "live 2 [b]"];
     replays(std::slice::from_ref(&c), ReplayFrom::Earliest, &all).await;
 }
 
@@ -247,11 +235,8 @@ async fn lost_messages_are_restored_only_once_a_node_is_back_that_was_down_befor
     assert_eq!(stored(), 0, "b may have more");
     let b = start_with_copies(2, &lab, "b", &[&c]).await;
     until("its messages are restored", || stored() > 0).await;
-    has_lost_nothing(&lab, "b").await;
-    let is_open = |name: &String| name.contains("/audit/c/") && name.ends_with(".lost");
-    until("c has looked for lost messages", || !disk.files().keys().any(is_open)).await;
     b.shutdown().await;
     c.shutdown().await;
-    let all = ["a1", "a2", "ended a2", "live 2 []"];
+    let all = ["a1", "a2", "ended a2", "live 2 [b c]"];
     replays(std::slice::from_ref(&a), ReplayFrom::Earliest, &all).await;
 }
