@@ -301,8 +301,13 @@ async fn an_end_that_a_full_disk_refuses_is_published_later() {
     // A node's own alerts wait in the backlog until that is full, too.
     (0..20).for_each(|_| a.keeper().happened(problem.clone()));
     a.keeper().end(problem.clone());
-    assert!(a.alerts().is_raised(&problem.key()));
+    assert!(
+        !a.alerts().is_raised(&problem.key()),
+        "its incident must end without the disk"
+    );
+    let mut subscription = subscribe(&a, Instance::Alerts, "*").await;
     disk.set_capacity(None);
-    until("it is over", || !a.alerts().is_raised(&problem.key())).await;
+    let end = format!(r#""clears_key":"{}""#, problem.key());
+    while !next_text(&mut subscription).await.contains(&end) {}
     a.shutdown().await;
 }

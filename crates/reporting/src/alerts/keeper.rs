@@ -59,6 +59,8 @@ pub(super) struct Kept {
     held: BTreeMap<String, Held>,
     /// Ends that wait until the integration is enabled, the book is up to date, and they can be published.
     ended: BTreeMap<String, Problem>,
+    /// The subjects in `ended` whose end the disk has refused: the book has that end, but subscribers still need it.
+    unsent: BTreeSet<String>,
     /// Since when the problems of alerts of absent nodes are seen as over.
     over_since: BTreeMap<String, Duration>,
     /// Takes the place of the book at a node that does not collect alerts.
@@ -71,6 +73,7 @@ impl Default for Kept {
         Self {
             held: BTreeMap::new(),
             ended: BTreeMap::new(),
+            unsent: BTreeSet::new(),
             over_since: BTreeMap::new(),
             published: BTreeMap::new(),
             budget: RAISING,
@@ -222,6 +225,7 @@ impl Keeper {
         let (kind, subject, now) = (problem.kind, fitted(problem.kind, &problem.subject), self.node.uptime());
         self.with(kind, |kept| {
             kept.ended.remove(&subject);
+            kept.unsent.remove(&subject);
             let is_due = match kept.held.get_mut(&subject) {
                 Some(held) => {
                     let is_worse = problem.severity > held.problem.severity;
@@ -290,9 +294,18 @@ impl Keeper {
     /// An end that cannot be published now is kept for the next tick: its source may say it only once.
     fn end_if_listed(&self, kept: &mut Kept, over: Problem) {
         let subject = fitted(over.kind, &over.subject);
-        if self.is_ready() && (self.listed(kept, over.kind, &subject).is_none() || self.publish_end(&over)) {
+        let is_listed = |kept: &Kept| self.listed(kept, over.kind, &subject).is_some();
+        let is_due = match kept.unsent.remove(&subject) {
+            // A listed alert is newer than this end.
+            true => !is_listed(kept),
+            false => is_listed(kept),
+        };
+        if self.is_ready() && (!is_due || self.publish_end(&over)) {
             kept.published.remove(&subject);
         } else if kept.ended.len() < MAX_OF_KIND {
+            if is_due && !is_listed(kept) {
+                kept.unsent.insert(subject.clone());
+            }
             kept.ended.insert(subject, over);
         }
     }
