@@ -9,7 +9,6 @@ mod place;
 mod queueing;
 mod space;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -21,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::appending::QueuedAppend;
+use self::forwarding::LastForwarded;
 pub(crate) use self::managing::{Former, NewHome};
 use self::news::Followed;
 pub(crate) use self::place::Place;
@@ -47,8 +47,7 @@ pub(crate) struct Router {
     queues: Mutex<Queues>,
     /// The idempotency keys of this node: their random beginning, and the next number.
     keys: (u64, AtomicU64),
-    /// For each stream, the number of the last message that a forwarded append has added.
-    last_forwarded: Mutex<BTreeMap<StreamId, u64>>,
+    last_forwarded: LastForwarded,
     /// Streams of other nodes that are followed here.
     followed: Mutex<Followed>,
     newly_followed: Notify,
@@ -63,7 +62,7 @@ impl Router {
             space: AppendSpace::default(),
             queues: Mutex::default(),
             keys: (random(&serving.node.cluster), AtomicU64::new(1)),
-            last_forwarded: Mutex::default(),
+            last_forwarded: LastForwarded::default(),
             followed: Mutex::default(),
             newly_followed: Notify::new(),
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bellwether_lock::Mutex;
 use bellwether_mesh::NoAnswer;
 use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
 use tokio::time::{Instant, timeout};
@@ -22,6 +23,27 @@ const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
 
 /// Longest wait for the messages that show who has used a key first. After it, appends count as the first with their keys.
 const COMPARE_WITHIN: Duration = Duration::from_secs(2);
+
+/// For each stream, the number of the last message that a forwarded append has added.
+#[derive(Debug, Default)]
+pub(super) struct LastForwarded(Mutex<BTreeMap<StreamId, u64>>);
+
+impl LastForwarded {
+    fn of(&self, id: StreamId) -> u64 {
+        self.0.lock().get(&id).copied().unwrap_or(0)
+    }
+
+    fn note(&self, id: StreamId, outcomes: &Outcomes, exists: impl Fn(StreamId) -> bool) {
+        let Some(newest) = outcomes.iter().flatten().rfind(|appended| !appended.is_repeated) else {
+            return;
+        };
+        let mut all = self.0.lock();
+        // Deleted streams are dropped whenever the list has doubled.
+        if all.insert(id, newest.last).is_none() && all.len().is_power_of_two() {
+            all.retain(|id, _| exists(*id));
+        }
+    }
+}
 
 /// What is known of appends that their home has not answered.
 #[derive(Debug, Clone, Copy)]
@@ -78,7 +100,8 @@ impl Router {
                 if was_sent_again {
                     Box::pin(self.unmark_own_repetitions(stream, &appends, &mut outcomes)).await;
                 }
-                self.note_last_forwarded(stream.id, &outcomes);
+                self.last_forwarded
+                    .note(stream.id, &outcomes, |id| self.directory.home_of(id).is_some());
                 for (waiting, outcome) in appends.into_iter().zip(outcomes) {
                     let outcome = outcome.map_err(|refused| match refused {
                         Refused::WrongVersion(_) | Refused::WrongLast(..) if waiting.append.is_only_repetition => {
@@ -109,7 +132,7 @@ impl Router {
         appends: &[Waiting],
         outcomes: &mut Outcomes,
     ) {
-        let last_before = self.last_forwarded.lock().get(&stream.id).copied().unwrap_or(0);
+        let last_before = self.last_forwarded.of(stream.id);
         let (mut seen, mut unmarked) = (BTreeSet::new(), BTreeMap::new());
         for (Waiting { append, .. }, outcome) in appends.iter().zip(outcomes) {
             // Of two appends with one key that were sent together, the second is a duplicate.
@@ -144,17 +167,6 @@ impl Router {
             }
         };
         let _ = timeout(COMPARE_WITHIN, comparing).await;
-    }
-
-    fn note_last_forwarded(&self, id: StreamId, outcomes: &Outcomes) {
-        let Some(newest) = outcomes.iter().flatten().rfind(|appended| !appended.is_repeated) else {
-            return;
-        };
-        let mut all = self.last_forwarded.lock();
-        // Deleted streams are dropped whenever the list has doubled.
-        if all.insert(id, newest.last).is_none() && all.len().is_power_of_two() {
-            all.retain(|id, _| self.directory.home_of(*id).is_some());
-        }
     }
 
     /// An idempotency key for an append without one.
