@@ -43,8 +43,8 @@ layer! {
     /// A unit of systemd; a name without a type is a service. Healthy while it is active, and does not keep restarting.
     unit: String = "nginx" => unit {};
 
-    /// Declares a job, such as a backup, that reports this often with `bellwether run NAME -- COMMAND`. The node does not run
-    /// it. In milliseconds, 100 to 31622400000 (366 days).
+    /// Declares a job, such as a backup, that reports this often with `bellwether run NAME -- COMMAND`. The node does
+    /// not run it. In milliseconds, 100 to 31622400000 (366 days).
     every_ms: u64 = 86400000 => every { range: within(100, 31_622_400_000, "milliseconds"), };
 
     /// Milliseconds between two runs, 100 to 3600000 (an hour).

@@ -50,8 +50,8 @@ const TAGS_AND_CHECKS: &str = "\
 #[tags]
 #role = \"web\"
 
-# A check of a service that reports nothing itself, here `shop`. It has exactly one of the keys `http`, `tcp`, `command`,
-# `unit` and `every_ms`. At most 256. They can only be set in this file, not by variables. Default: none.
+# A check of a service that reports nothing itself, here `shop`. It has exactly one of the keys `http`, `tcp`,
+# `command`, `unit` and `every_ms`. At most 256. They can only be set in this file, not by variables. Default: none.
 #[checks.shop]
 
 ";

@@ -138,8 +138,8 @@ tables! {
         /// 0: no such alerts.
         service_after_ms = 30000 => alerting.service_after { range: within(0, DAY_MS, "milliseconds"), };
 
-        /// Milliseconds for which the alert about a lost member must have been open before on-call services get it, 0 to
-        /// 3600000 (an hour). Shorter losses add up within two minutes, or within twice this time if that is longer.
+        /// Milliseconds for which the alert about a lost member must have been open before it pages, 0 to 3600000 (an
+        /// hour). Shorter losses add up within two minutes, or within twice this time if that is longer.
         page_lost_after_ms = 15000 => alerting.page_lost_after { range: within(0, 3_600_000, "milliseconds"), };
 
         /// A URL, as of Healthchecks or Uptime Kuma, that this node calls each minute while paging works. Only nodes with

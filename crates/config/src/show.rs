@@ -48,7 +48,10 @@ impl Config {
         if let Some((_login, address)) = self.integration.proxy.url.expose().rsplit_once('@') {
             integration.proxy.url = Secret::new(&format!("http://…@{address}"));
         }
-        if let Ok(url) = self.integration.heartbeat_url.expose().parse::<crate::endpoint::Url>() {
+        let heartbeat = self.integration.heartbeat_url.expose();
+        if let Ok(url) = heartbeat.parse::<crate::endpoint::Url>()
+            && url.origin() != heartbeat
+        {
             integration.heartbeat_url = Secret::new(&format!("{}/…", url.origin()));
         }
         for table in tables() {

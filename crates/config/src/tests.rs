@@ -100,6 +100,7 @@ fn other<T>(definition: &Definition<T>, value: &Value) -> Value {
         }
         // Both percentages rise, so the warning level stays below the critical one.
         Value::Decimal(number) => Value::Decimal(number + 1.0),
+        Value::Text(_) if definition.key == "alerting.heartbeat_url" => Value::Text("https://other.test".to_owned()),
         Value::Text(_) => Value::Text("other".to_owned()),
         Value::Texts(_) => Value::Texts(vec!["other".to_owned()]),
         _ => panic!("{} has no other value here", definition.key),
