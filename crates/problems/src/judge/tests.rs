@@ -421,14 +421,11 @@ fn an_on_call_service_that_keeps_failing_is_shown_before_its_alert() {
 
 #[test]
 fn the_remedy_of_an_alert_has_its_names() {
+    // The judge gets only the texts of a context. The problem `node_stopped:b` has the command for b.
     let stopped = json!({"stopped_at": NOW, "node": "c", "nodes": ["c", "b"]});
     for (key, context, commands) in [
         ("node_failure:c", json!({"epoch": 1}), "run `bellwether forget c`"),
-        (
-            "service_stopped:db",
-            stopped,
-            "run `bellwether forget b`, `bellwether forget c`",
-        ),
+        ("service_stopped:db", stopped, "run `bellwether forget c`"),
         (
             "work_lost:c:7",
             json!({"groups": 1}),

@@ -21,7 +21,7 @@ const STREAMS: [&str; 12] = [
     "rules",
 ];
 /// The folders of `reporting/src`, from the top.
-const REPORTING: [&str; 13] = [
+const REPORTING: [&str; 14] = [
     "node",
     "emitters",
     "log_bridge",
@@ -34,6 +34,7 @@ const REPORTING: [&str; 13] = [
     "audit",
     "integration",
     "context",
+    "systemctl",
     "rules",
 ];
 /// A type with more methods has two jobs.
