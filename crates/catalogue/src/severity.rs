@@ -27,8 +27,9 @@ pub fn severity_of(instance: Instance, topic: &str, event: &str, payload: &[u8])
 
     if instance == Instance::Logging {
         return match service_and_level(topic) {
-            Some((_, level)) => Severity::from_word(level),
-            None => LogRecord::read(topic, payload).level,
+            Some((_, level)) if level != "info" => Severity::from_word(level),
+            // `info` may be only a default.
+            _ => LogRecord::read(topic, payload).level,
         };
     }
     let fields: Fields = serde_json::from_slice(&crate::tree::skimmed(payload)).unwrap_or_default();

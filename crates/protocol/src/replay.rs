@@ -22,12 +22,14 @@ use bellwether_message::Pattern;
 use bellwether_message::codec::{Decode, Encode};
 
 pub use self::cursor::{ReplayCursor, Searched};
-pub use self::query::{AppendedQuery, Filter, Query};
+pub use self::query::{AppendedQuery, BlockSummary, Candidate, Filter, Query};
 pub use self::reader::ReplayReader;
 pub use self::writer::{FillError, ReplayWriter};
 
 /// Maximum number of messages that [`ReplayStart::Last`] can ask for.
 pub const MAX_LAST: u32 = 65_536;
+/// A byte that may precede an answer any number of times: the source still searches for the beginning. It is no kind of stream.
+pub const STILL_SEARCHING: u8 = u8::MAX;
 /// Bytes copied into one buffer before it is passed on.
 const BATCH_BYTES: usize = 64 * 1024;
 
@@ -54,6 +56,11 @@ pub struct ReplayRequest {
 }
 
 impl ReplayRequest {
+    /// Whether the requester knows [`STILL_SEARCHING`].
+    pub fn takes_progress(&self) -> bool {
+        self.query.0.as_ref().is_some_and(|query| !query.is_of_first_form)
+    }
+
     /// The patterns; `None` if one of them is invalid.
     pub fn patterns(&self) -> Option<Vec<Pattern>> {
         let patterns = self.patterns.iter().map(|pattern| Pattern::new(pattern));

@@ -1,19 +1,21 @@
 //! The fields of a record in JSON or logfmt, and what their names mean. No tree is built, so any record takes little memory.
 
 use std::borrow::Cow;
-use std::fmt;
 
-use serde::de::{MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
+use memchr::memchr2;
 
 use super::decoded;
 use super::levels::Scale;
 
-/// Levels of objects and lists that are read. Each level passes over its text once more.
+/// Levels of objects and lists that are read. Deeper levels are skipped.
 const MAX_DEPTH: u8 = 6;
+/// The name of an object is repeated for each of its fields, up to this length.
+const MAX_PATH_BYTES: usize = 256;
 /// Rank of the service that a topic names, among the [programs](Meaning::Program).
-pub(super) const RANK_OF_TOPIC: u8 = 4;
+pub(super) const RANK_OF_TOPIC: u8 = 5;
+/// A container comes before `SYSLOG_IDENTIFIER`, in which Docker writes its id.
+pub(super) const RANK_OF_CONTAINER: u8 = 1;
+pub(super) const LEVEL_OF_PRIORITY: Meaning = Meaning::Level(4, Scale::Usual);
 
 /// What a field holds. Of several fields with one meaning, that with the lowest rank counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,8 +23,20 @@ pub(super) enum Meaning {
     Text(u8),
     Level(u8, Scale),
     Program(u8),
-    /// A unit of systemd, with its rank as a program.
+    /// A name that a search finds even if another field names the program, such as a unit of systemd. With its rank as a program.
     Unit(u8),
+    Container,
+    Time(u8),
+    /// The time in the compact form of Serilog, which leaves out the level `Information`.
+    SerilogTime,
+    /// The level in the journal.
+    Priority,
+    /// How the journal has got the record.
+    Transport,
+    /// See [`LEVEL_ABSENT`](super::LEVEL_ABSENT).
+    LevelAbsent,
+    /// The random id of a log entry.
+    Id,
     /// The error that the text is about.
     Cause,
     Other,
@@ -31,6 +45,18 @@ pub(super) enum Meaning {
 impl Meaning {
     /// `path` joins the names of nested fields with dots, so `log.level` is both forms of ECS.
     fn of(path: &str) -> Self {
+        // Most fields of a record of the journal.
+        if path.starts_with('_') {
+            return match path {
+                "_SYSTEMD_UNIT" => Self::Unit(3),
+                "_COMM" => Self::Program(4),
+                "_SYSTEMD_USER_UNIT" => Self::Unit(6),
+                "_SOURCE_REALTIME_TIMESTAMP" => Self::Time(0),
+                "__REALTIME_TIMESTAMP" => Self::Time(1),
+                "_TRANSPORT" => Self::Transport,
+                _ => Self::Other,
+            };
+        }
         match path {
             "message" | "MESSAGE" | "Message" | "@m" | "RenderedMessage" | "record.message" => Self::Text(0),
             "msg" | "short_message" | "fields.message" => Self::Text(1),
@@ -46,99 +72,177 @@ impl Meaning {
             "level" | "Level" | "LEVEL" | "lvl" | "LogLevel" | "logLevel" | "loglevel" | "log_level" => {
                 Self::Level(3, Scale::Usual)
             }
-            "PRIORITY" => Self::Level(4, Scale::Usual),
+            "PRIORITY" => Self::Priority,
             "levelno" => Self::Level(5, Scale::Python),
-            "@t" => Self::Level(6, Scale::AlwaysInfo),
+            "metadata.level_absent" => Self::LevelAbsent,
+
+            "@t" => Self::SerilogTime,
+            "@timestamp" | "timeUnixNano" | "time_unix_nano" | "ISODATE" | "record.time.timestamp" => Self::Time(2),
+            "time" | "timestamp" | "Timestamp" | "ts" | "asctime" | "datetime" | "timeMillis" => Self::Time(3),
+            "t" | "t.$date" | "observedTimeUnixNano" => Self::Time(4),
+            "log_id" => Self::Id,
 
             "service" | "service.name" | "service_name" | "metadata.service" | "metadata.service.name" => {
                 Self::Program(0)
             }
             "resource.service.name" | "Resource.service.name" | "resource.attributes.service.name" => Self::Program(0),
-            "program" | "PROGRAM" | "programname" | "SYSLOG_IDENTIFIER" | "ident" | "app" | "appname" => {
-                Self::Program(1)
-            }
-            "application" | "Application" | "Properties.Application" => Self::Program(1),
-            "_SYSTEMD_UNIT" => Self::Unit(2),
-            "_COMM" => Self::Program(3),
-            "UNIT" | "_SYSTEMD_USER_UNIT" => Self::Unit(5),
-            "logger" | "logger_name" | "loggerName" | "log.logger" | "Category" | "channel" => Self::Program(6),
-            "SourceContext" | "Properties.SourceContext" | "record.name" => Self::Program(6),
-            "name" => Self::Program(7),
-            "module" | "target" => Self::Program(8),
+            "CONTAINER_NAME" | "container_name" | "container.name" | "kubernetes.container_name" => Self::Container,
+            "metadata.resource.container.name" | "metadata.resource.k8s.container.name" => Self::Container,
+            "program" | "PROGRAM" | "programname" | "SYSLOG_IDENTIFIER" | "ident" | "app" | "appname" => Self::Unit(2),
+            "application" | "Application" | "Properties.Application" => Self::Unit(2),
+            "UNIT" => Self::Unit(6),
+            "logger" | "logger_name" | "loggerName" | "log.logger" | "Category" | "channel" => Self::Program(7),
+            "SourceContext" | "Properties.SourceContext" | "record.name" => Self::Program(7),
+            "name" => Self::Program(8),
+            "module" | "target" => Self::Program(9),
             _ => Self::Other,
         }
     }
+
+    /// See [`Field::is_routine`](super::Field::is_routine).
+    pub(super) fn is_routine(self) -> bool {
+        matches!(
+            self,
+            Self::Level(..) | Self::Priority | Self::LevelAbsent | Self::Time(_) | Self::SerilogTime | Self::Id
+        )
+    }
+}
+
+/// How a record is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Json,
+    Logfmt,
+    /// Any other line. It may begin with some fields of logfmt.
+    Text,
+}
+
+/// Takes the meaning, the name and the value of a field.
+type OnField<'a> = &'a mut dyn FnMut(Meaning, &str, &str);
+
+/// Whether journald adds a field of this name to what programs log.
+pub(super) fn is_of_journald(name: &str) -> bool {
+    name.starts_with('_') && !name.bytes().any(|byte| byte.is_ascii_lowercase())
 }
 
 /// Passes the fields that have a meaning to `found`, and the others too if `with_others` is set. Empty values are left out.
-/// Returns whether the record is a JSON object. Of an object that was cut off, the complete fields count.
-pub(super) fn visit(record: &str, with_others: bool, found: &mut dyn FnMut(Meaning, &str)) -> bool {
+/// Of an object that was cut off, the complete fields count.
+pub(super) fn visit(record: &str, with_others: bool, found: OnField<'_>) -> Form {
     let mut fields = Fields {
-        path: String::new(),
-        depth: 0,
+        rest: record.trim_start(),
         with_others,
         found,
     };
-    let is_json = record.trim_start().starts_with('{');
-    match is_json {
-        true => fields.read_json(record),
-        false => fields.read_logfmt(record),
+    if !fields.rest.starts_with('{') {
+        return fields.read_logfmt();
     }
-    is_json
+    fields.read_json("", 0);
+    Form::Json
 }
 
-struct Fields<'a> {
-    path: String,
-    depth: u8,
+/// Passes once over a record. A search does that for each line, so JSON is only divided, and not validated.
+struct Fields<'a, 'f> {
+    rest: &'a str,
     with_others: bool,
-    found: &'a mut dyn FnMut(Meaning, &str),
+    found: OnField<'f>,
 }
 
-impl Fields<'_> {
+impl<'a> Fields<'a, '_> {
     /// Reads `name=value` and `name="a value"`, up to the first word that is neither.
-    fn read_logfmt(&mut self, mut rest: &str) {
-        while let Some((name, tail)) = rest.trim_start().split_once('=')
-            && !name.contains(char::is_whitespace)
-        {
-            let length = match tail.starts_with('"') {
-                true => crate::tree::text_length(tail.as_bytes()),
-                false => tail.find(char::is_whitespace).unwrap_or(tail.len()),
+    fn read_logfmt(&mut self) -> Form {
+        while self.peek().is_some() {
+            let name = self.take_until(|byte| byte == b'=');
+            let Some(rest) = self.rest.strip_prefix('=') else {
+                return Form::Text;
             };
-            let (value, after) = tail.split_at_checked(length).unwrap_or((tail, ""));
-            name.clone_into(&mut self.path);
-            self.on_value(value);
-            rest = after;
+            self.rest = rest;
+            let value = match rest.starts_with('"') {
+                true => self.take_string().unwrap_or_else(|| self.take(rest.len())),
+                false => self.take_until(|_| false),
+            };
+            self.on_value(name, value);
+        }
+        Form::Logfmt
+    }
+
+    /// Reads one value. Returns `None` where the JSON breaks off.
+    fn read_json(&mut self, path: &str, depth: u8) -> Option<()> {
+        match self.peek()? {
+            b'"' => {
+                let value = self.take_string()?;
+                self.on_value(path, value);
+            }
+            b'{' | b'[' if depth == MAX_DEPTH => self.skip_nested()?,
+            b'{' => self.read_object(path, depth + 1)?,
+            b'[' if path == "MESSAGE" && depth == 1 && self.read_bytes(path).is_some() => {}
+            b'[' => {
+                self.take(1);
+                while self.skip(b']').is_none() {
+                    self.read_json(path, depth + 1)?;
+                    self.skip(b',');
+                }
+            }
+            _ => match self.take_until(|byte| matches!(byte, b',' | b'}' | b']')) {
+                "" => return None,
+                "null" => {}
+                value => self.on_value(path, value),
+            },
+        }
+        Some(())
+    }
+
+    fn read_object(&mut self, outer: &str, depth: u8) -> Option<()> {
+        self.take(1);
+        let mut path = String::new();
+        while self.peek()? == b'"' {
+            let name = self.take_string()?;
+            let name = name.get(1..name.len() - 1)?;
+            self.skip(b':')?;
+            if outer.is_empty() {
+                self.read_json(name, depth)?;
+            } else {
+                path.clear();
+                path.extend([outer.get(..outer.floor_char_boundary(MAX_PATH_BYTES))?, ".", name]);
+                self.read_json(&path, depth)?;
+            }
+            self.skip(b',');
+        }
+        self.skip(b'}')
+    }
+
+    /// Reads the form of journald for a text with colours, or in another encoding: a list of numbers.
+    fn read_bytes(&mut self, path: &str) -> Option<()> {
+        let mut lists = serde_json::Deserializer::from_str(self.rest).into_iter::<Vec<u8>>();
+        (self.found)(Meaning::Text(0), path, &decoded(&lists.next()?.ok()?));
+        self.take(lists.byte_offset());
+        Some(())
+    }
+
+    fn skip_nested(&mut self) -> Option<()> {
+        let mut open = 0_usize;
+        loop {
+            self.take(self.rest.find(['"', '{', '[', '}', ']'])?);
+            match self.peek()? {
+                b'"' => {
+                    self.take_string()?;
+                    continue;
+                }
+                b'{' | b'[' => open += 1,
+                _ => open -= 1,
+            }
+            self.take(1);
+            if open == 0 {
+                return Some(());
+            }
         }
     }
 
-    fn read_json(&mut self, json: &str) {
-        if self.depth < MAX_DEPTH {
-            self.depth += 1;
-            let _ = serde_json::Deserializer::from_str(json).deserialize_any(&mut *self);
-            self.depth -= 1;
-        }
-    }
-
-    fn on_json(&mut self, json: &str) {
-        if json.starts_with('[')
-            && self.path == "MESSAGE"
-            && let Ok(bytes) = serde_json::from_str::<Vec<u8>>(json)
-        {
-            // The form of journald for a text with colours, or in another encoding.
-            (self.found)(Meaning::Text(0), &decoded(&bytes));
-        } else if json.starts_with(['{', '[']) {
-            self.read_json(json);
-        } else if json != "null" {
-            self.on_value(json);
-        }
-    }
-
-    fn on_value(&mut self, written: &str) {
-        let meaning = match Meaning::of(&self.path) {
+    fn on_value(&mut self, path: &str, written: &str) {
+        let meaning = match Meaning::of(path) {
             Meaning::Cause if matches!(written, "true" | "false" | "0") => Meaning::Other,
             meaning => meaning,
         };
-        if meaning == Meaning::Other && (!self.with_others || self.path.starts_with('_')) {
+        if matches!(meaning, Meaning::Other) && !self.with_others {
             return;
         }
         let value = match written.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
@@ -149,35 +253,51 @@ impl Fields<'_> {
         };
         // A program may log an empty line.
         if !value.is_empty() || meaning == Meaning::Text(0) {
-            (self.found)(meaning, &value);
+            (self.found)(meaning, path, &value);
         }
     }
-}
 
-impl<'de> Visitor<'de> for &mut Fields<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object or a list")
+    /// Skips blanks, and returns the next byte.
+    #[inline(always)]
+    fn peek(&mut self) -> Option<u8> {
+        if *self.rest.as_bytes().first()? <= b' ' {
+            self.rest = self.rest.trim_ascii_start();
+        }
+        self.rest.as_bytes().first().copied()
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        #[derive(Deserialize)]
-        struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
-
-        let outer = self.path.len();
-        while let Some((Name(name), value)) = map.next_entry::<Name<'de>, &RawValue>()? {
-            self.path.extend([if outer == 0 { "" } else { "." }, &*name]);
-            self.on_json(value.get());
-            self.path.truncate(outer);
-        }
-        Ok(())
+    #[inline(always)]
+    fn skip(&mut self, byte: u8) -> Option<()> {
+        self.peek().filter(|next| *next == byte)?;
+        self.take(1);
+        Some(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        while let Some(item) = list.next_element::<&RawValue>()? {
-            self.on_json(item.get());
+    /// Takes a string with its quotes.
+    fn take_string(&mut self) -> Option<&'a str> {
+        let (bytes, mut at) = (self.rest.as_bytes(), 1);
+        loop {
+            at += memchr2(b'"', b'\\', bytes.get(at..)?)?;
+            if bytes.get(at) == Some(&b'"') {
+                return Some(self.take(at + 1));
+            }
+            at += 2;
         }
-        Ok(())
+    }
+
+    /// Takes the text before the next blank, or before another byte that ends it.
+    fn take_until(&mut self, is_end: impl Fn(u8) -> bool) -> &'a str {
+        let end = self
+            .rest
+            .bytes()
+            .position(|byte| byte.is_ascii_whitespace() || is_end(byte));
+        self.take(end.unwrap_or(self.rest.len()))
+    }
+
+    #[inline(always)]
+    fn take(&mut self, length: usize) -> &'a str {
+        let (taken, rest) = self.rest.split_at_checked(length).unwrap_or((self.rest, ""));
+        self.rest = rest;
+        taken
     }
 }

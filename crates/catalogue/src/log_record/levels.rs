@@ -16,14 +16,11 @@ pub(super) enum Scale {
     OpenTelemetry,
     /// `levelno`, whose numbers are ten below those of pino.
     Python,
-    /// The field marks the compact form of Serilog, which leaves out the level `Information`.
-    AlwaysInfo,
 }
 
 impl Scale {
     pub(super) fn read(self, value: &str) -> Option<Severity> {
         match (self, value.trim().parse::<u16>()) {
-            (Self::AlwaysInfo, _) => Some(Info),
             (Self::OpenTelemetry, Ok(1..=12)) | (Self::Python, Ok(1..30)) | (Self::Usual, Ok(100 | 200 | 250)) => {
                 Some(Info)
             }
@@ -56,7 +53,7 @@ pub(super) fn in_line(line: &str) -> Option<Severity> {
             None => {
                 let parts = word.split(['[', ']', ':', '.', '|']);
                 parts
-                    .filter(|part| part.bytes().all(|byte| byte.is_ascii_uppercase()))
+                    .filter(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_uppercase()))
                     .find_map(of_word)
             }
         },

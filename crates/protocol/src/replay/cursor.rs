@@ -106,6 +106,12 @@ impl ReplayCursor {
     /// # Errors
     /// The disk cannot be read at present, and nothing was passed to `out`. Reading can be continued later.
     pub(super) fn read(&mut self, broker: &Broker, mut out: impl FnMut(Delivery) -> bool) -> io::Result<bool> {
+        let more = self.read_wanted(broker, &mut out)?;
+        self.date_notice(&mut out);
+        Ok(more)
+    }
+
+    fn read_wanted(&mut self, broker: &Broker, mut out: impl FnMut(Delivery) -> bool) -> io::Result<bool> {
         let (begin, stop_at) = (self.next, self.next.saturating_add(FILL_MESSAGES));
         while self.next <= self.through && self.next < stop_at {
             let mut envelopes = std::mem::take(&mut self.scratch);
@@ -129,6 +135,7 @@ impl ReplayCursor {
                 };
                 if is_missed && first <= last {
                     let gap = Gap::up_to(self.source.clone(), self.instance, first, last, cause);
+                    self.date_notice(&mut out);
                     out(Delivery::Gap(gap));
                     if let Some(searching) = &mut self.searching {
                         searching.is_at_beginning = true;
@@ -151,6 +158,7 @@ impl ReplayCursor {
                 }
                 self.next = envelope.seq() + 1;
                 if self.is_wanted(&envelope) {
+                    self.passed = None;
                     is_full = !out(Delivery::Message(envelope));
                 } else if self.seeking.is_none() {
                     self.passed = Some(envelope);

@@ -220,3 +220,40 @@ fn an_earlier_epoch_is_answered_with_the_present_feed_and_a_later_one_not_at_all
     };
     assert_eq!([start(6), start(7), start(8)], [Some(1), Some(5), None]);
 }
+
+#[test]
+fn the_last_lines_by_their_own_time_are_found_behind_late_lines() {
+    let (broker, _) = broker(99);
+    let begin = 1_800_000_000;
+    for (arrival, logged) in (10..).zip([10, 11, 12, 13, 1, 2, 3]) {
+        SECOND.set(begin + arrival);
+        let line = format!("{} line", at(begin + logged));
+        broker
+            .publish(Instance::Logging, &Draft::new(Topic::new("a").unwrap(), "e").text(line))
+            .unwrap();
+    }
+    for (by_own_time, first) in [(false, 6), (true, 3)] {
+        let mut request = request("*", ReplayStart::Time(0), u64::MAX);
+        request.instance = Instance::Logging.index() as u8;
+        request.query.0 = Some(Box::new(Query {
+            last: Some(2),
+            by_own_time,
+            ..Query::default()
+        }));
+        assert_eq!(answer(&broker, &request).start(), first);
+    }
+}
+
+#[test]
+fn an_answer_that_dates_notices_ends_with_its_last_message() {
+    let (broker, keyring) = broker(4);
+    let mut request = request("a", ReplayStart::Time(0), u64::MAX);
+    request.query.0 = Some(Box::new(Query {
+        dates_notices: true,
+        ..Query::default()
+    }));
+    assert_eq!(
+        received(&broker, &keyring, answer(&broker, &request)).0,
+        "gap 1-6 backlog_overrun 7 9 10"
+    );
+}

@@ -1,8 +1,10 @@
 //! A cursor that returns the matches of a [`Query`].
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io;
 
-use bellwether_broker::{Broker, FeedStore};
+use bellwether_broker::{Broker, Delivery, FeedStore};
 use bellwether_message::{Envelope, Epoch, Timestamp};
 
 use super::{FILL_MESSAGES, READ_MESSAGES, ReplayCursor};
@@ -65,7 +67,11 @@ impl ReplayCursor {
             let since = Timestamp::from_millis(since);
             let matches =
                 |message: &Envelope| filter.matches(message) && cursor.matches(message) && message.timestamp() >= since;
-            if let Some((epoch, seq)) = cursor.find_last_matches(searched, count as usize, &matches, is_awaited)? {
+            let place = match query.by_own_time {
+                true => cursor.find_latest_matches(searched, count as usize, (&filter, &matches), is_awaited)?,
+                false => cursor.find_last_matches((searched, None), count as usize, &matches, is_awaited)?,
+            };
+            if let Some((epoch, seq)) = place {
                 cursor = open((epoch, ReplayStart::Seq(seq)))?.unwrap_or(cursor);
             }
         }
@@ -77,11 +83,55 @@ impl ReplayCursor {
         Ok(Some(cursor))
     }
 
-    /// Searches from the newest message back to the cursor. Returns the place of the last `count` matches; `None` if there
-    /// are fewer.
-    fn find_last_matches(
+    /// Passes on the last message that was looked at, if the requester wants the time of a gap or an end that may follow.
+    pub(super) fn date_notice(&mut self, mut out: impl FnMut(Delivery) -> bool) {
+        let is_wanted = self
+            .searching
+            .as_ref()
+            .is_some_and(|searching| searching.filter.query().dates_notices);
+        if let Some(message) = self.passed.take_if(|_| is_wanted) {
+            out(Delivery::Message(message));
+        }
+    }
+
+    /// Returns a place from which on the feeds have the `count` matches with the latest own times; `None` if there are fewer.
+    fn find_latest_matches(
         &self,
         searched: Searched<'_>,
+        count: usize,
+        (filter, matches): (&Filter, &dyn Fn(&Envelope) -> bool),
+        is_awaited: &dyn Fn() -> bool,
+    ) -> io::Result<Option<(Epoch, u64)>> {
+        let latest = RefCell::new(BTreeSet::new());
+        let note = |message: &Envelope| {
+            let (is_match, mut latest) = (matches(message), latest.borrow_mut());
+            latest.extend(is_match.then(|| (filter.time_of(message), (message.source().epoch, message.seq()))));
+            if latest.len() > count {
+                latest.pop_first();
+            }
+            is_match
+        };
+        let Some(last) = self.find_last_matches((searched, None), count, &note, is_awaited)? else {
+            return Ok(None);
+        };
+        // The last matches may have been shipped late. No line is later than its arrival, which ends the search for later lines.
+        let is_too_early = |message: &Envelope| {
+            note(message);
+            latest
+                .borrow()
+                .first()
+                .is_none_or(|(time, _)| message.timestamp() <= *time)
+        };
+        let end = self.find_last_matches((searched, Some(last)), 1, &is_too_early, is_awaited)?;
+        let places = latest.into_inner().into_iter().map(|(_, place)| place);
+        Ok(end.map(|end| places.filter(|place| *place >= end).fold(last, Ord::min)))
+    }
+
+    /// Searches back to the cursor, from the newest message or from the message before `limit`. Returns the place of the last
+    /// `count` matches; `None` if there are fewer.
+    fn find_last_matches(
+        &self,
+        (searched, limit): (Searched<'_>, Option<(Epoch, u64)>),
         mut count: usize,
         matches: &dyn Fn(&Envelope) -> bool,
         is_awaited: &dyn Fn() -> bool,
@@ -99,6 +149,7 @@ impl ReplayCursor {
                 // Without files, this runs on the thread of the node, which it must not hold up.
                 let lowest = store.map_or(end.saturating_sub(FILL_MESSAGES), |_| 0);
                 let lowest = lowest.max(broker.own_from(self.instance));
+                end = limit.map_or(end, |(epoch, seq)| if epoch == present { seq } else { 0 });
                 while end > lowest {
                     let (first, mut messages) = (end.saturating_sub(READ_MESSAGES as u64).max(lowest), Vec::new());
                     broker.read_feed(self.instance, first, READ_MESSAGES, &mut messages);
@@ -115,13 +166,14 @@ impl ReplayCursor {
                 (store, (present, end))
             }
         };
+        let before = limit.map_or(before, |limit| limit.min(before));
         let Some(store) = store.filter(|_| begin < before) else {
             return Ok(None);
         };
         let mut found = 0;
         let place = store.find_last(before, count, &mut |message| {
             // Messages before the cursor count as wanted, which ends the search.
-            let is_wanted = (message.source().epoch, message.seq()) < begin || matches(message) || !is_awaited();
+            let is_wanted = (message.source().epoch, message.seq()) < begin || !is_awaited() || matches(message);
             found += usize::from(is_wanted);
             is_wanted
         })?;

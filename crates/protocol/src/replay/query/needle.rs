@@ -27,6 +27,8 @@ pub(super) struct Needle {
 impl Needle {
     pub(super) fn new(text: &str) -> Self {
         let parts = text.split(|c: char| !c.is_ascii_alphanumeric() && !" -_.,:;()[]#@%".contains(c));
+        // In `http.status=503`, the dot may stand for a nested object.
+        let parts = parts.flat_map(|part| part.split(|c| c == '.' && text.contains('=')));
         let longest = parts.max_by_key(|part| part.len()).unwrap_or_default();
         let plain = Vec::from_iter(longest.bytes().take(MAX_PLAIN).map(|byte| byte | LOWER_CASE));
         Self {
@@ -40,14 +42,8 @@ impl Needle {
         self.in_own_case(text).contains(&self.text)
     }
 
-    /// Whether `text` has it with no letter or digit on either side.
-    pub(super) fn is_word_of(&self, text: &str) -> bool {
-        let text = self.in_own_case(text);
-        text.match_indices(&self.text).any(|(at, found)| {
-            let (before, rest) = text.split_at(at);
-            let (_, after) = rest.split_at(found.len());
-            !before.ends_with(char::is_alphanumeric) && !after.starts_with(char::is_alphanumeric)
-        })
+    pub(super) fn text(&self) -> &str {
+        &self.text
     }
 
     fn in_own_case<'a>(&self, text: &'a str) -> Cow<'a, str> {
