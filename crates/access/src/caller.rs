@@ -247,7 +247,9 @@ impl Caller {
             };
             !rules.denials(instance).is_empty() && source_topics(message).any(is_denied)
         };
-        let is_withheld = |rules: &Rules| is_copy_of_denied(rules) || rules.denies_named_topic(message);
+        let is_withheld = |rules: &Rules| {
+            is_copy_of_denied(rules) || rules.denies_named_topic(message) || rules.denies_quoted_errors(message, topic)
+        };
         self.permitted(|rules| rules.evaluate(request).filter(|_| !is_withheld(rules)))
             .is_some()
     }

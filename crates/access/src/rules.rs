@@ -3,12 +3,14 @@
 use bellwether_catalogue::Message;
 use bellwether_catalogue::alert::{SeveritySelection, severity_topics};
 use bellwether_catalogue::families::audit::DataChange;
+use bellwether_catalogue::families::logging::LogSummary;
 use bellwether_catalogue::spelling::{canonical_patterns, canonical_topic, patterns_of_names};
 use bellwether_catalogue::store_health::StoreHealthSelection;
 use bellwether_message::Envelope;
 use bellwether_message::copy::named_topics;
 use bellwether_message::copy::{ANY_TOPIC, PROCESSES};
 use bellwether_message::{Instance, Pattern, Topic};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::{Coverage, Selected, allows, coverage};
@@ -175,6 +177,20 @@ impl Rules {
         named_topics(message).any(|(instance, name)| self.denials(instance).iter().any(|denial| denial.matches(name)))
     }
 
+    /// Whether a message is a summary of logs that quotes errors. It does not say on which topics these were, so every denial
+    /// on `logging` applies.
+    pub(crate) fn denies_quoted_errors(&self, message: &Envelope, topic: &str) -> bool {
+        #[derive(Deserialize)]
+        struct Summary {
+            top_errors: Vec<IgnoredAny>,
+        }
+
+        message.instance() == Instance::Logging
+            && topic == LogSummary::TYPE.topic
+            && !self.denials(Instance::Logging).is_empty()
+            && serde_json::from_slice::<Summary>(message.payload()).is_ok_and(|summary| !summary.top_errors.is_empty())
+    }
+
     /// Whether a denial covers some topic of a stream with this pattern.
     pub(crate) fn denies_part(&self, instance: Instance, pattern: &Pattern) -> bool {
         coverage(instance, (pattern, Selected::Work), self.denials(instance), &[]).is_some()
@@ -188,7 +204,7 @@ impl Rules {
     /// Like [`work_coverage`](Self::work_coverage), for receivers whose messages are not checked one by one. So denials
     /// that depend on the payload count, too: of a severity of alerts, and of the health of subscriptions. Denials of
     /// topics on which the pattern selects messages by their payload count as well, and any denial where the pattern
-    /// matches copies of other messages, or the records of purges.
+    /// matches copies of other messages, the records of purges, or the summaries of logs.
     pub(crate) fn forward_coverage(&self, instance: Instance, pattern: &Pattern) -> Option<Coverage> {
         let by_topic = self.work_coverage(instance, pattern)?;
         let InstanceRules { deny, .. } = self.subscribe.get(instance.index())?;
@@ -214,6 +230,7 @@ impl Rules {
                         .is_some_and(|denied| overlap(&wanted, denied.received()))
             }
             Instance::Audit => pattern.matches(DataChange::TYPE.topic) && self.has_denials(),
+            Instance::Logging => pattern.matches(LogSummary::TYPE.topic) && !deny.is_empty(),
             _ => false,
         };
         let may_match_copies = matches!(pattern.levels().next(), Some(PROCESSES | Topic::NATS | "+" | "*"));
