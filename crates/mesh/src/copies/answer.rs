@@ -209,9 +209,10 @@ async fn send_replay(
     send: SendStream,
 ) -> Result<(), AnswerError> {
     let instance = Instance::from_index(request.instance);
+    let takes_progress = request.takes_progress();
     let search = move |broker: &Broker, is_awaited: &dyn Fn() -> bool| {
         let writer = ReplayWriter::of_copy(broker, &copy, &request, present, is_awaited);
         writer.map(|writer| writer.filter(|writer| writer.source().epoch < before))
     };
-    answer_with(&shared.broker, instance, search, send).await
+    answer_with(&shared.broker, instance, takes_progress, search, send).await
 }

@@ -121,10 +121,18 @@ pub(crate) async fn answer(shared: &Shared, bytes: &[u8], mut send: SendStream) 
     };
     let instance = Instance::from_index(replay.instance);
     let piece = piece_of.map(|writer| shared.history.as_ref()?.log(instance?, &NodeId::new(&writer).ok()?));
+    let takes_progress = replay.takes_progress();
     let search = move |broker: &Broker, is_awaited: &dyn Fn() -> bool| match &piece {
         None => ReplayWriter::new(broker, &replay, is_awaited),
         Some(Some(log)) => ReplayWriter::of_copy(broker, log, &replay, Epoch(replay.epoch), is_awaited),
         Some(None) => Ok(None),
     };
-    answer_with(&shared.broker.reading_history(true), instance, search, send).await
+    answer_with(
+        &shared.broker.reading_history(true),
+        instance,
+        takes_progress,
+        search,
+        send,
+    )
+    .await
 }

@@ -11,7 +11,7 @@ use bellwether_protocol::feature::Feature;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::frame::STREAM_DATA;
 use bellwether_protocol::lane::Lane;
-use bellwether_protocol::replay::{ReplayCursor, ReplayReader, ReplayRequest, Searched};
+use bellwether_protocol::replay::{ReplayCursor, ReplayReader, ReplayRequest, STILL_SEARCHING, Searched};
 use quinn::{Connection, ReadError, ReadExactError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -23,7 +23,7 @@ use crate::reader::{StreamError, read_preface};
 use crate::shared::Shared;
 use crate::zones::{LOST, NOT_PASSED_ON};
 
-/// Time limit for each part of an answer, the search for the beginning included. A peer that exceeds it counts as not
+/// Time limit for each part of an answer, and for each sign of a long search. A peer that exceeds it counts as not
 /// asked. While live messages use up the whole link, no replay advances.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// A peer from which nothing arrives for this long, beside the round trip, does not answer: it acknowledges the
@@ -223,34 +223,31 @@ impl PeerAnswer {
             }
             // Nothing follows the request.
             let _ = send.finish();
-            let mut kind = [0];
-            let answered = tokio::select! {
-                answered = recv.read_exact(&mut kind) => answered,
-                () = silence(&connection, &send) => return Err(ReplayError::Silent),
-            };
-            answered.map_err(|err| match err {
-                ReadExactError::ReadError(ReadError::Reset(code)) if ![LOST, NOT_PASSED_ON].contains(&code) => {
-                    ReplayError::Refused
-                }
-                err => StreamError::ReadExact(err).into(),
-            })?;
-            if kind != [STREAM_DATA] {
-                return Err(ReceiveError::Header.into());
+            tokio::select! {
+                kind = read_kind(&mut recv) => kind,
+                () = silence(&connection, &send) => Err(ReplayError::Silent),
             }
-            let (header, start) = read_preface(&mut recv).await?;
-            let keyring = shared.keyring.borrow().clone();
-            let keys = (shared.cluster.as_str(), &*keyring);
-            let reader = ReplayReader::begin(&header, start, keys, (source, Epoch(request.epoch)), instance)?;
-            Ok(Self {
-                recv,
-                reader,
-                turns,
-                turn,
-            })
         };
-        timeout(ANSWER_WITHIN, requesting)
+        let silent = |_| ReplayError::Silent;
+        let mut kind = timeout(ANSWER_WITHIN, requesting).await.map_err(silent)??;
+        while kind == STILL_SEARCHING {
+            kind = timeout(ANSWER_WITHIN, read_kind(&mut recv)).await.map_err(silent)??;
+        }
+        if kind != STREAM_DATA {
+            return Err(ReceiveError::Header.into());
+        }
+        let (header, start) = timeout(ANSWER_WITHIN, read_preface(&mut recv))
             .await
-            .map_err(|_| ReplayError::Silent)?
+            .map_err(silent)??;
+        let keyring = shared.keyring.borrow().clone();
+        let keys = (shared.cluster.as_str(), &*keyring);
+        let reader = ReplayReader::begin(&header, start, keys, (source, Epoch(request.epoch)), instance)?;
+        Ok(Self {
+            recv,
+            reader,
+            turns,
+            turn,
+        })
     }
 
     async fn read(&mut self) -> Result<Part, ReplayError> {
@@ -275,5 +272,17 @@ impl PeerAnswer {
         self.turn = None;
         self.turn = self.turns.clone().try_acquire_owned().ok();
         self.turn.is_some()
+    }
+}
+
+/// Reads the byte with which an answer begins.
+async fn read_kind(recv: &mut RecvStream) -> Result<u8, ReplayError> {
+    let mut kind = [0];
+    match recv.read_exact(&mut kind).await {
+        Ok(()) => Ok(u8::from_be_bytes(kind)),
+        Err(ReadExactError::ReadError(ReadError::Reset(code))) if ![LOST, NOT_PASSED_ON].contains(&code) => {
+            Err(ReplayError::Refused)
+        }
+        Err(err) => Err(StreamError::ReadExact(err).into()),
     }
 }
