@@ -81,8 +81,8 @@ pub use self::replay::find_message;
 pub use self::resume_token::{ResumeToken, ResumeTokenError};
 pub use self::stored_register::{RegisterState, StoredRegister};
 pub use self::subscription::{
-    CompleteSubscription, DeliveryObserver, FeedPosition, MessageSelection, Received, ReplayFrom, Search,
-    StreamPosition, Subscription, subscribe,
+    CompleteSubscription, DeliveryObserver, FeedPosition, MessageSelection, MissingSpan, NodeTimes, NoticeTimes,
+    Received, ReplayFrom, Search, StreamPosition, Subscription, subscribe,
 };
 pub use self::supervisor::Supervisor;
 pub use self::unauthenticated::UnauthenticatedPeers;
@@ -95,7 +95,7 @@ pub use bellwether_protocol::lane::Lane;
 pub use bellwether_protocol::life::{Life, MemberLife, Parting};
 pub use bellwether_protocol::member::{Member, MemberState, living};
 pub use bellwether_protocol::own_address::{HostAddress, NoAddress};
-pub use bellwether_protocol::replay::Query;
+pub use bellwether_protocol::replay::{Candidate, Filter, Query};
 pub use bellwether_protocol::roster::Unlinked;
 pub use bellwether_protocol::seed::SeedStatus;
 /// What a large asynchronous function returns if other crates call it. The body of an `async fn` is compiled in each crate

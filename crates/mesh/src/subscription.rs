@@ -3,6 +3,7 @@
 mod complete;
 mod delivered;
 mod live_on_some;
+mod notice_times;
 mod position;
 mod replay;
 mod replay_from;
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 pub use self::complete::{CompleteSubscription, Received};
 use self::delivered::Delivered;
 use self::live_on_some::{LeftOut, LiveOnSome, Next};
+pub use self::notice_times::{MissingSpan, NodeTimes, NoticeTimes};
 pub use self::position::StreamPosition;
 use self::replay::{Handover, Item, Paused};
 pub use self::replay_from::{FeedPosition, ReplayFrom};

@@ -149,7 +149,7 @@ pub mod subscriptions {
     pub use crate::reach::Reach;
     pub use crate::selection::SubscribeOptions;
     #[doc(hidden)]
-    pub use bellwether_mesh::{Query, Search, StreamPosition};
+    pub use bellwether_mesh::{Candidate, Filter, MissingSpan, NodeTimes, NoticeTimes, Query, Search, StreamPosition};
 }
 
 /// The state of a node and its mesh, for operators.

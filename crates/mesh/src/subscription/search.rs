@@ -8,6 +8,7 @@ use bellwether_message::{Envelope, Instance, NodeId, Source};
 use bellwether_protocol::history::Survey;
 use bellwether_protocol::replay::{Filter, Query};
 
+use super::NoticeTimes;
 use crate::mesh::Mesh;
 
 /// What a subscription searches for. Retained messages are filtered by the nodes that have them, new ones by this node.
@@ -18,6 +19,8 @@ pub struct Search {
     /// Only the feeds of these nodes are read; all feeds if empty. A host without a node publishes through others, so if a
     /// name is of no known node, all feeds are searched for these origins.
     pub hosts: BTreeSet<NodeId>,
+    /// Gets the times of the gaps and ends in the replay.
+    pub times: NoticeTimes,
 }
 
 /// A [`Search`] whose hosts were looked up.
@@ -25,6 +28,7 @@ pub struct Search {
 pub(super) struct Wanted {
     pub(super) query: Query,
     pub(super) filter: Filter,
+    pub(super) times: NoticeTimes,
     /// The nodes whose feeds are read; all if empty.
     read: BTreeSet<NodeId>,
     /// The nodes whose missing messages are reported; all that are read if empty.
@@ -39,7 +43,11 @@ pub(super) struct Wanted {
 
 impl Wanted {
     pub(super) async fn look_up(search: &Search, instance: Instance, broker: &Broker, mesh: Option<&Mesh>) -> Self {
-        let Search { mut query, mut hosts } = search.clone();
+        let Search {
+            mut query,
+            mut hosts,
+            times,
+        } = search.clone();
         let mut known = BTreeSet::from([broker.source().node.clone()]);
         let (mut silent_holders, mut absent_writers, mut surveyed) = (BTreeSet::new(), None, None);
         known.extend(mesh.into_iter().flat_map(Mesh::others));
@@ -63,6 +71,7 @@ impl Wanted {
         Self {
             filter: Filter::new(&query),
             query,
+            times,
             read: hosts,
             reported,
             silent_holders,

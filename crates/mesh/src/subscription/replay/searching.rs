@@ -31,6 +31,8 @@ pub(super) struct Searching {
 
 impl Searching {
     pub(super) fn new(wanted: Arc<Wanted>) -> Self {
+        // A repeated search begins anew.
+        wanted.times.take();
         Self {
             asked: Query {
                 last: None,
@@ -48,6 +50,7 @@ impl Searching {
         if source_of_notice(&delivery).is_some_and(|source| self.passed.contains(&source.node)) {
             return None;
         }
+        self.wanted.times.on_notice(&delivery);
         let Some(last) = &mut self.last else {
             return Some(delivery);
         };
@@ -75,7 +78,8 @@ impl ReplayTask<'_> {
     async fn read_matches(&mut self, from: ReplayFrom, sources_count: bool) -> Result<(), Unsubscribed> {
         if let Some(search) = &mut self.search {
             let count = search.wanted.query.last;
-            search.last = count.map(|count| LastMatches::new(count as usize));
+            search.last =
+                count.map(|count| LastMatches::new(count as usize, &search.wanted.filter, self.broker.timestamp()));
             search.asked.last = count.filter(|_| sources_count);
         }
         let mut sink = self.prepare(from).await?;
@@ -158,8 +162,9 @@ impl ReplayTask<'_> {
             true => search.passed.insert(node.clone()),
             false => search.passed.remove(node),
         };
+        search.wanted.times.on_message(message);
         if let Some(last) = &mut search.last {
-            last.on_seen(node);
+            last.on_seen(message);
         }
         if !is_on_topic || !search.wanted.matches(message) {
             return false;
