@@ -120,6 +120,7 @@ mod tests {
             ("db", "db --forget"),
             ("NODE", "NODE --forget"),
             ("-db", "--forget -- -db"),
+            (r"my\x2ddata", r"'my\x2ddata' --forget"),
             ("ann's $HOME", r"'ann'\''s $HOME' --forget"),
             ("`id`'\n", r"$'\x60id\x60\x27\n' --forget"),
         ] {

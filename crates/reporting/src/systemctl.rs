@@ -67,11 +67,6 @@ pub fn since_boot() -> Duration {
     clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }
 
-/// The name of a unit as a word for a shell. Of its possible characters, only the backslash means something there.
-pub fn in_shell(unit: &str) -> String {
-    unit.replace('\\', r"\\")
-}
-
 /// Runs `systemctl`, and returns its output.
 pub(crate) async fn systemctl(arguments: &[&str]) -> io::Result<String> {
     let mut command = Command::new("systemctl");

@@ -9,13 +9,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether_config::IntegrationSettings;
+use bellwether_problems::remedy::command;
 use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::reporters::ReportersPart;
 use crate::rules::units::{UnitState, UnitTrouble, UnitWatch, is_meant};
-use crate::systemctl::{Properties, in_shell, systemctl};
+use crate::systemctl::{Properties, systemctl};
 
 /// Units of a host with an alert of their own. Further units share one alert, whose unit is [`FURTHER`].
 const MAX_ALERTS: usize = 20;
@@ -201,7 +202,7 @@ fn problems(node: &ReportersPart, watch: &UnitWatch) -> Vec<Problem> {
         Problem::new(Kind::UnitFailing, format!("{own}:{unit}"), words).context(json!({"unit": unit, "node": own}))
     };
     let mut problems = Vec::from_iter(watch.troubles().map(|(unit, trouble)| {
-        let advice = format!("To do: read `journalctl -e -u {}` on {own}", in_shell(unit));
+        let advice = format!("To do: read {} on {own}", command("journalctl -e -u UNIT", |_| unit));
         match trouble {
             UnitTrouble::Failed => problem(unit, format!("{unit} has failed on {own}. {advice}")),
             UnitTrouble::Restarting(steady_after) => {

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bellwether::services::ServiceStatus::{Healthy, Unhealthy};
+use bellwether_problems::remedy::command;
 use bellwether_reporting::rules::units::{RESTARTS, RESTARTS_WITHIN};
-use bellwether_reporting::systemctl::{Properties, in_shell};
+use bellwether_reporting::systemctl::Properties;
 
 use super::Finding;
 
@@ -36,7 +37,7 @@ impl UnitHistory {
         };
         (
             Unhealthy,
-            format!("{name} {trouble}; see `journalctl -u {}`", in_shell(name)),
+            format!("{name} {trouble}; see {}", command("journalctl -u UNIT", |_| name)),
         )
     }
 
