@@ -30,9 +30,6 @@ impl Problem {
     /// A command that takes a node is given once for each node.
     fn commands(&self, template: &str) -> String {
         let mut nodes = Vec::from_iter(self.nodes.iter().map(|node| node.as_str()));
-        if let Some(Value::Array(listed)) = self.context.get("nodes") {
-            nodes.extend(listed.iter().filter_map(Value::as_str));
-        }
         if nodes.is_empty() {
             nodes.push(self.name_for("NODE"));
         }
