@@ -36,6 +36,8 @@ pub use crate::rules::alert_book::named;
 use crate::rules::budget::Budget;
 #[doc(hidden)]
 pub use crate::rules::paging::{Paging, Verdict};
+#[doc(hidden)]
+pub use crate::rules::peer_troubles::turn;
 pub use crate::rules::silences::SilenceError;
 
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::NodeId;
-use bellwether::alerts::{Selector, Verdict};
+use bellwether::alerts::{Selector, Verdict, turn};
 use bellwether::catalogue::alert::PAGED_AS;
 use bellwether_message::Severity;
 use bellwether_problems::Kind;
@@ -20,9 +20,8 @@ use crate::sending::Assignment;
 
 /// Time in which a service moves from one configuration to another. A node that is expected back has [`OVERDUE_AFTER`].
 const MOVES_WITHIN: Duration = Duration::from_secs(15);
-/// Each node leaves the report to each node with a lower name for this long, but for [`MAX_TURNS`] at most.
+/// One step of the [`turn`] for which a node leaves the report to the nodes with lower names.
 const TURN: Duration = Duration::from_secs(2);
-const MAX_TURNS: usize = 8;
 
 /// An on-call service that was not removed. Nodes share and store it as this JSON.
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,14 +73,9 @@ impl Unserved {
                     format!("give the service to a node, or run `bellwether endpoints remove {name}`"),
                 ),
             };
-            let turns = node
-                .living()
-                .iter()
-                .filter(|(other, _)| other < node.id())
-                .count()
-                .min(MAX_TURNS);
+            let rank = node.living().iter().filter(|(other, _)| other < node.id()).count();
             let patience = if is_gone { MOVES_WITHIN } else { OVERDUE_AFTER };
-            let is_long = now >= since + patience + TURN * turns as u32;
+            let is_long = now >= since + patience + turn(rank, TURN);
             if served.is_empty() || (!is_gone && has_due_page(inner, &name, &expected)) {
                 let words = format!("gets no pages: no running node can send to this on-call service. To do: {advice}");
                 // An ephemeral node may only have gone offline.
