@@ -24,6 +24,8 @@ pub(crate) const SERVICE_CONFIG: &str = "/etc/bellwether/bellwether.toml";
 /// The secret and the data directory of the service, for files of versions in which only the systemd unit named them.
 const SERVICE_SECRET: &str = "/etc/bellwether/secret";
 const SERVICE_DATA: &str = "/var/lib/bellwether";
+/// The unit that ships the journal. The node of the packaged service has a special alert for it.
+pub(crate) const SHIPPER_UNIT: &str = "bellwether-journal.service";
 /// Default of `copy_timeout_ms` under systemd, which gives a stopping node as much time as the node asks for.
 const SERVICE_COPY_TIMEOUT_MS: u64 = 300_000;
 
@@ -178,6 +180,9 @@ impl Settings {
         config.version = Build::current().version;
         check_log(&config)?;
         let mut config = config.with_storage_of_programs().watching_its_host();
+        if is_in_unit() {
+            config.integration.checked_units.push(SHIPPER_UNIT.to_owned());
+        }
         config.keeps_history = true;
         Ok(with_stored_name(config))
     }

@@ -217,7 +217,7 @@ pub struct IntegrationSettings {
     pub report_units: bool,
     /// Units that raise no alert. `*` stands for any text, and `.service` may be left out. Default none.
     pub except_units: Vec<String>,
-    /// The units whose failure a check reports.
+    /// The units whose failure a check, or the watch of the journal's shipper, reports.
     #[doc(hidden)]
     pub checked_units: Vec<String>,
     /// How the health of subscriptions is monitored.

@@ -32,8 +32,6 @@ const SKIPPED_LOOKS: u32 = 2;
 const BOOTED: &str = "/run/systemd/system";
 /// Has a link `invocation:UNIT` for each running unit, whose target changes with each start.
 const INVOCATIONS: &str = "/run/systemd/units";
-/// The shipper of the journal has a problem of its own.
-const SHIPPER: &str = "bellwether-journal.service";
 
 /// What one look at the units leaves for the next.
 #[derive(Default)]
@@ -135,7 +133,7 @@ async fn look(node: &ReportersPart, watch: &mut UnitWatch, previous: &mut Previo
             .iter()
             .chain(checked.iter())
             .chain(checked_ids.iter());
-        unit != SHIPPER && !excepted.any(|pattern| is_meant(pattern, unit))
+        !excepted.any(|pattern| is_meant(pattern, unit))
     };
     let listed = systemctl(&[
         "list-units",

@@ -37,11 +37,13 @@ pub(super) async fn a_unit_fails_and_a_mount_is_out_of_reach(mut stage: Stage) {
     // The path of the mount now leads into a loop, which not even root can follow.
     let cover = SmallDisk::mount(&outer, "1m").unwrap();
     symlink(&inner, &inner).unwrap();
-    let failed = stage
-        .lab
-        .write("failed", "shop.service loaded failed failed The shop\n");
+    // This node is not that of the packaged service, so it has no special alert for the shipper.
+    let failed = stage.lab.write(
+        "failed",
+        "bellwether-journal.service loaded failed failed The shipper\n",
+    );
     let script = format!(
-        "#!/bin/sh\n[ $1 = show ] || exec /bin/cat {failed:?}\necho Id=shop.service\necho ActiveState=active\n"
+        "#!/bin/sh\n[ $1 = show ] || exec /bin/cat {failed:?}\necho Id=bellwether-journal.service\necho ActiveState=active\n"
     );
     fs::set_permissions(stage.lab.write("systemctl", &script), PermissionsExt::from_mode(0o755)).unwrap();
     stage.configure(
@@ -57,7 +59,7 @@ pub(super) async fn a_unit_fails_and_a_mount_is_out_of_reach(mut stage: Stage) {
     stage.join("w a").await;
     check(
         &mut stage,
-        "unit_failing:a:shop.service host_unwatched:a:mounts",
+        "unit_failing:a:bellwether-journal.service host_unwatched:a:mounts",
         async |_| {
             fs::write(failed, "").unwrap();
             drop(cover);

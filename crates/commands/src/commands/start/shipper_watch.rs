@@ -12,9 +12,8 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::commands::publish::NOT_SHIPPING;
-use crate::settings::is_in_unit;
+use crate::settings::{SHIPPER_UNIT, is_in_unit};
 
-const UNIT: &str = "bellwether-journal.service";
 const KIND: Kind = Kind::JournalNotShipped;
 /// Pause between two looks while all is well. Each look starts a process.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -39,13 +38,13 @@ enum Shipper {
     Refused(String),
 }
 
-/// Only the node of the packaged service watches: other nodes of a host have nothing to do with its shipper.
+/// Only the node of the packaged service watches: to other nodes of a host, the shipper is a unit like any other.
 pub(super) async fn watch(node: &Node) -> Infallible {
     if !is_in_unit() {
         return std::future::pending().await;
     }
     let (keeper, host) = (node.keeper(), node.id());
-    let problem = |words: String| Problem::new(KIND, host, words).context(json!({"unit": UNIT}));
+    let problem = |words: String| Problem::new(KIND, host, words).context(json!({"unit": SHIPPER_UNIT}));
     let (mut good_looks, mut bad_looks) = (0_u32, 0_u32);
     loop {
         let looked = timeout(SHORT_PAUSE, look())
@@ -61,7 +60,7 @@ pub(super) async fn watch(node: &Node) -> Infallible {
             _ => (0, bad_looks.saturating_add(1)),
         };
         if good_looks >= LOOKS_TO_END {
-            keeper.end(problem(format!("{UNIT} on {host} works, or is disabled")));
+            keeper.end(problem(format!("{SHIPPER_UNIT} on {host} works, or is disabled")));
         } else if bad_looks >= LOOKS_TO_RAISE {
             let (why, remedy) = match &shipper {
                 Shipper::Refused(reason) => (shortened(reason, REASON_BYTES), "check /etc/bellwether/journal.env"),
@@ -79,7 +78,7 @@ pub(super) async fn watch(node: &Node) -> Infallible {
 }
 
 async fn look() -> anyhow::Result<Shipper> {
-    let shipper = judge(&Properties::of_unit(UNIT).await?, since_boot());
+    let shipper = judge(&Properties::of_unit(SHIPPER_UNIT).await?, since_boot());
     // At a shutdown the shipper stops at once, and the node only after the programs that use it.
     let is_shutdown = shipper == Shipper::Stopped && is_host_stopping().await?;
     Ok(if is_shutdown { Shipper::Unknown } else { shipper })
