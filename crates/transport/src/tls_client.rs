@@ -58,6 +58,17 @@ impl TlsClient {
         self.config().map(drop)
     }
 
+    /// Does the handshake with the server of this name or IP address, for another protocol than HTTP.
+    ///
+    /// # Errors
+    /// If there are no authorities, the server has no valid certificate for the name, or the connection is lost.
+    pub async fn secure<S>(&self, host: &str, stream: S) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + use<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        connect(self.config()?, host, stream).await
+    }
+
     /// The configuration for the next connection. The CA file is read each time, so it can be replaced while the
     /// program runs. If the new file is invalid, the previous one applies.
     ///
