@@ -71,6 +71,13 @@ impl Problem {
         self
     }
 
+    /// Adds the context of an alert, which has the names for the remedy. A program must not put its own advice there.
+    #[must_use]
+    pub fn names(self, mut context: Map<String, Value>) -> Self {
+        context.remove(REMEDY);
+        self.context(context.into())
+    }
+
     /// Sets a more exact remedy than that of its row.
     pub(crate) fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.context.insert(REMEDY.to_owned(), remedy.into().into());

@@ -6,7 +6,6 @@ use bellwether_message::views::report::ListedAlert;
 use bellwether_message::{NodeId, Severity};
 
 use super::Found;
-use crate::problem::REMEDY;
 use crate::words::shortened;
 use crate::{About, Judged, Kind, Problem};
 
@@ -49,11 +48,8 @@ fn problem(alert: &ListedAlert) -> Judged {
         count if count == nodes.clone().count() => Some(SILENCED.to_owned()),
         _ => Some(format!("silenced on {}", shortened(alert.silenced.keys(), ", "))),
     };
-    // The context has the names for the remedy. A program's alert must not put its own advice there.
-    let mut names = alert.context.clone();
-    names.remove(REMEDY);
     let problem = problem
-        .context(names.into())
+        .names(alert.context.clone())
         .nodes(nodes.filter_map(|node| NodeId::new(node).ok()));
     Judged {
         silenced,
