@@ -10,7 +10,6 @@ mod macros;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use bellwether_message::views::Selector;
 use bellwether_text::quantity::Unit;
 
 pub(crate) use self::held::{Held, form_of};
@@ -259,8 +258,8 @@ pub(crate) trait Given {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableLayer {
     values: BTreeMap<&'static str, Value>,
-    /// For the integration: the routes of endpoints, by name. `Layer` and `EndpointLayer` cannot get further fields.
-    pub(crate) routes: BTreeMap<String, Selector>,
+    /// For the integration: the routes and recipients of endpoints, by name. `Layer` and `EndpointLayer` cannot get further fields.
+    pub(crate) of_endpoints: BTreeMap<String, BTreeMap<String, Value>>,
     /// For the integration: the tables in `resources`, by name.
     pub(crate) resources: BTreeMap<String, ResourceLayer>,
 }

@@ -4,6 +4,8 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 pub mod address;
+mod channel;
+mod mail;
 mod name;
 mod proxy;
 mod reading;
@@ -27,11 +29,16 @@ use bellwether_text::value::trim;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::channel::CHANNEL_KEYS;
+#[doc(hidden)]
+pub use self::channel::{Channel, ChannelKind, kind_names};
+#[doc(hidden)]
+pub use self::mail::{MailSecurity, MailServer};
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
 pub use self::proxy::{Proxy, ProxyError, ProxySettings};
+pub(crate) use self::route::ROUTE_KEYS;
 #[doc(hidden)]
 pub use self::route::Routed;
-pub(crate) use self::route::{ROUTE_KEYS, check_route};
 pub use self::secret::{Secret, SecretError};
 pub use self::url::{Url, UrlError};
 
@@ -57,7 +64,8 @@ named! {
         Webhook = "webhook",
         /// PagerDuty, or another service with its Events API v2.
         PagerDuty = "pagerduty",
-        /// Slack, or another chat with its incoming webhooks.
+        /// Slack, or another chat with its incoming webhooks. Endpoints for mail, ntfy, Telegram, Discord and Teams also have this
+        /// kind here; the configuration of the node has the rest of their settings.
         Slack = "slack",
         /// Alertmanager, by its API v2.
         Alertmanager = "alertmanager",
@@ -197,7 +205,12 @@ impl Endpoint {
                 _ => secret.check_token()?,
             }
         }
-        if kind.is_on_call() {
+        self.check_selection()
+    }
+
+    /// Checks all but the URL and the secrets.
+    fn check_selection(&self) -> Result<(), EndpointError> {
+        if self.kind.is_on_call() {
             if !self.patterns.is_empty() || self.order_by.is_some() {
                 return Err(EndpointError::OnlyForWebhooks);
             }
@@ -348,6 +361,9 @@ pub enum EndpointError {
     /// The services or tags of a route are invalid.
     #[error("{0}")]
     Route(String),
+    /// The kind is unknown, or a setting of mail, ntfy, Telegram, Discord or Teams is invalid.
+    #[error("{0}")]
+    Channel(String),
 }
 
 /// Topics of one instance, written `INSTANCE/PATTERN`.

@@ -13,8 +13,8 @@ use super::error::ConfigError;
 use super::origin::Origins;
 use super::secrets::read_secret_lines;
 use crate::endpoint::address::{NetworkError, Networks};
+use crate::endpoint::{Channel, EndpointError, MAX_ENDPOINTS, Routed};
 use crate::endpoint::{Endpoint, EndpointName, EndpointNameError};
-use crate::endpoint::{EndpointError, MAX_ENDPOINTS, check_route};
 
 layer! {
     /// One endpoint as a layer gave it. `None`: not given.
@@ -24,16 +24,19 @@ layer! {
     /// Name of the endpoint, unique: 1 to 40 letters, digits, `_` and `-`. Required.
     name: String = "billing" => name {};
 
-    /// What it is: "webhook" for messages, "pagerduty", "slack" or "alertmanager" for alerts. Required.
+    /// What it is: "webhook" for messages; for alerts "email", "ntfy", "telegram", "discord", "teams", "slack",
+    /// "pagerduty" or "alertmanager". Required. "email" also needs the keys `from` and `to`, and "telegram" its chat
+    /// in `to`.
     kind: String = "webhook" => kind {};
 
     /// Where requests are sent, https:// or http://; to the internet only https. Default for "pagerduty": its service
-    /// in the US.
+    /// in the US. "telegram" needs none. For "email": smtp://HOST (STARTTLS), smtps://HOST or smtp+plain://HOST.
     url: String = "https://billing.example.com/events" => url {};
 
     /// File with the secrets, one per line. For "webhook": `whsec_…`, as `bellwether endpoints secret` prints it; with
-    /// two, each request has two signatures. For "pagerduty": the integration key. For "alertmanager": a token, if it
-    /// needs one. A URL that is secret, such as that of "slack", is a line here, too, and not in `url`.
+    /// two, each request has two signatures. For "pagerduty": the integration key. For "email": the password. For
+    /// "telegram": the token of the bot. For "alertmanager" and "ntfy": a token, if it needs one. A URL that is secret,
+    /// such as that of "slack", "discord" or "teams", is a line here, too, and not in `url`.
     secret_file: PathBuf = "/etc/bellwether/billing.secret" => secret_file {};
 
     /// For "webhook": the messages that it gets, each as INSTANCE/PATTERN, up to 64.
@@ -61,9 +64,10 @@ layer! {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointSettings {
     pub(super) given: EndpointLayer,
+    /// The given keys that `EndpointLayer` does not have.
+    pub(super) further: BTreeMap<String, Value>,
     name: EndpointName,
-    endpoint: Endpoint,
-    pub(super) route: Selector,
+    routed: Routed,
 }
 
 /// Why a setting of an endpoint is invalid.
@@ -104,7 +108,7 @@ pub(super) fn endpoint_key(index: usize, key: &str) -> String {
 /// Parses the endpoints of a layer.
 pub(super) fn resolve(
     given: Vec<EndpointLayer>,
-    routes: &BTreeMap<String, Selector>,
+    further: &BTreeMap<String, BTreeMap<String, Value>>,
     origins: &Origins,
 ) -> Result<Vec<EndpointSettings>, ConfigError> {
     let refuse = |path: &str, problem| ConfigError::Endpoint {
@@ -127,7 +131,7 @@ pub(super) fn resolve(
         }
         let missing = |key| refuse(&element(index), EndpointProblem::Missing { key });
         let name = given.name.as_deref().ok_or_else(|| missing("name"))?;
-        let route = routes.get(name).cloned().unwrap_or_default();
+        let further = further.get(name).cloned().unwrap_or_default();
         let name: EndpointName = name
             .parse()
             .map_err(|err| refuse(&endpoint_key(index, "name"), EndpointProblem::Name(err)))?;
@@ -145,13 +149,12 @@ pub(super) fn resolve(
                 definition.check(&value, || origins.setting(&endpoint_key(index, definition.key)))?;
             }
         }
-        let endpoint = Endpoint::parse(fields(&given)).map_err(|err| refuse(&element(index), err.into()))?;
-        check_route(endpoint.kind, &route).map_err(|err| refuse(&element(index), err.into()))?;
+        let routed = Routed::parse(fields(&given, &further)).map_err(|err| refuse(&element(index), err.into()))?;
         endpoints.push(EndpointSettings {
             given,
+            further,
             name,
-            endpoint,
-            route,
+            routed,
         });
     }
     Ok(endpoints)
@@ -159,14 +162,20 @@ pub(super) fn resolve(
 
 /// The routes of the endpoints that have one, by name.
 pub(super) fn routes(endpoints: &[EndpointSettings]) -> BTreeMap<String, Selector> {
-    let routed = endpoints.iter().filter(|settings| !settings.route.is_empty());
+    let routed = endpoints.iter().filter(|settings| !settings.routed.route.is_empty());
     routed
-        .map(|settings| (settings.name.to_string(), settings.route.clone()))
+        .map(|settings| (settings.name.to_string(), settings.routed.route.clone()))
         .collect()
 }
 
+/// The channels of the endpoints that have one, by name.
+pub(super) fn channels(endpoints: &[EndpointSettings]) -> BTreeMap<String, Channel> {
+    let named = |settings: &EndpointSettings| Some((settings.name.to_string(), settings.routed.channel.clone()?));
+    endpoints.iter().filter_map(named).collect()
+}
+
 /// The fields of the endpoint itself, as in the API.
-fn fields(given: &EndpointLayer) -> Map<String, Json> {
+fn fields(given: &EndpointLayer, further: &BTreeMap<String, Value>) -> Map<String, Json> {
     let keys = given
         .keys()
         .into_iter()
@@ -179,6 +188,7 @@ fn fields(given: &EndpointLayer) -> Map<String, Json> {
         Value::Flag(_) | Value::Decimal(_) | Value::Path(_) => Json::Null,
     };
     keys.filter_map(|key| Some((key.to_owned(), json(given.value(key)?))))
+        .chain(further.iter().map(|(key, value)| (key.clone(), json(value.clone()))))
         .collect()
 }
 
@@ -200,9 +210,9 @@ impl Config {
                 .unwrap_or_default();
             // A line that is not UTF-8 becomes an empty secret, which `check` refuses.
             let lines = secrets.iter().map(|line| std::str::from_utf8(line).unwrap_or_default());
-            let endpoint = settings.endpoint.clone().with_secrets(lines).map_err(refuse)?;
-            endpoint.check().map_err(refuse)?;
-            Ok((settings.name.clone(), endpoint))
+            let routed = settings.routed.clone().with_secrets(lines).map_err(refuse)?;
+            routed.check().map_err(refuse)?;
+            Ok((settings.name.clone(), routed.endpoint))
         });
         endpoints.collect()
     }
@@ -225,7 +235,7 @@ impl Config {
 impl EndpointSettings {
     /// The patterns of its messages.
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Pattern> {
-        self.endpoint.patterns.iter().map(|selection| &selection.pattern)
+        self.routed.endpoint.patterns.iter().map(|selection| &selection.pattern)
     }
 
     /// The file with its secrets.

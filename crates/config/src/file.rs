@@ -3,17 +3,17 @@
 mod hints;
 mod source;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bellwether_message::Topic;
-use bellwether_message::views::Selector;
 use toml::de::DeTable;
 
 use self::source::{Entry, Source, tables};
 use super::access::{AccessLayer, PrincipalLayer};
 use super::checks::CHECK;
 use super::definition::{Definition, Form, Given, Texts, Value};
-use super::endpoint::ROUTE_KEYS;
+use super::endpoint::{CHANNEL_KEYS, ROUTE_KEYS};
 use super::endpoints::{ENDPOINT, EndpointLayer};
 use super::error::ConfigError;
 use super::instance::INSTANCE;
@@ -105,8 +105,8 @@ impl Layer {
             .iter()
             .filter(|known| ["", table.key].contains(&known.table()));
         let of_table: Vec<_> = of_table.collect();
-        let route_keys: &[&str] = if table.path.starts_with("endpoints[") {
-            &ROUTE_KEYS
+        let further_keys: &[&str] = if table.path.starts_with("endpoints[") {
+            [ROUTE_KEYS, CHANNEL_KEYS].as_flattened()
         } else {
             &[]
         };
@@ -115,14 +115,14 @@ impl Layer {
                 self.take_stores(source, &entry)?;
                 continue;
             }
-            if route_keys.contains(&entry.key) {
+            if further_keys.contains(&entry.key) {
                 continue;
             }
             let Some(definition) = of_table.iter().find(|known| known.name() == entry.key) else {
                 let names = of_table
                     .iter()
                     .map(|known| known.name())
-                    .chain(route_keys.iter().copied());
+                    .chain(further_keys.iter().copied());
                 return Err(source.unknown_key(&entry, hints::in_table(&table.path, entry.key, names)));
             };
             layer.set(definition.key, self.take_value(source, &entry, definition)?);
@@ -250,18 +250,20 @@ impl Layer {
     fn take_endpoints(&mut self, source: &Source<'_>, list: &Entry<'_>) -> Result<Vec<EndpointLayer>, ConfigError> {
         self.take_list(source, list, &tables(&list.path), |this, table| {
             let endpoint: EndpointLayer = this.take_table(source, table, ENDPOINT)?;
-            let mut route = Selector::default();
+            let mut further = BTreeMap::new();
             for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
-                match entry.key {
-                    "services" => route.services = this.take_texts(source, &entry)?,
-                    "tags" => route.tags = this.take_texts(source, &entry)?,
+                let value = match entry.key {
+                    "services" | "tags" => Value::Texts(this.take_texts(source, &entry)?),
+                    "to" if entry.list(TEXTS).is_ok() => Value::Texts(this.take_texts(source, &entry)?),
+                    "to" | "from" => Value::Text(entry.text_as(Texts::OrNumbers)?),
                     _ => continue,
-                }
+                };
+                further.insert(entry.key.to_owned(), value);
                 this.origins.insert(entry.path, entry.origin);
             }
             this.integration
-                .routes
-                .extend(endpoint.name.clone().map(|name| (name, route)));
+                .of_endpoints
+                .extend(endpoint.name.clone().map(|name| (name, further)));
             Ok(endpoint)
         })
     }

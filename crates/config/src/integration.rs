@@ -16,7 +16,7 @@ use self::resources::ResourceLayer;
 pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
 use super::definition::{Bounds, Definition, tables, within};
-use crate::endpoint::{ProxySettings, Secret};
+use crate::endpoint::{Channel, ProxySettings, Secret};
 use crate::thresholds::ThresholdRule;
 
 /// Range of the reporting intervals: a shorter one costs without a benefit, a longer one reports too late.
@@ -232,6 +232,9 @@ pub struct IntegrationSettings {
     pub tags: BTreeMap<String, String>,
     /// The `services` and `tags` of the on-call services in the configuration, by the name of the endpoint. Default none.
     pub routes: BTreeMap<String, Selector>,
+    /// The channels of the endpoints in the configuration, by the name of the endpoint.
+    #[doc(hidden)]
+    pub channels: BTreeMap<String, Channel>,
     /// The proxy for webhooks and on-call services. Default none.
     pub proxy: ProxySettings,
     /// The URL that a node with an on-call service calls each minute while paging works. Default empty: none.
@@ -263,6 +266,7 @@ impl Default for IntegrationSettings {
             thresholds: Vec::new(),
             tags: BTreeMap::new(),
             routes: BTreeMap::new(),
+            channels: BTreeMap::new(),
             proxy: ProxySettings::default(),
             heartbeat_url: Secret::new(""),
         }

@@ -336,7 +336,7 @@ impl Layer {
         self.origins.fill_from(weaker.origins, &ours);
         self.thresholds = self.thresholds.or(weaker.thresholds);
         if self.endpoints.is_none() {
-            (self.endpoints, self.integration.routes) = (weaker.endpoints, weaker.integration.routes);
+            (self.endpoints, self.integration.of_endpoints) = (weaker.endpoints, weaker.integration.of_endpoints);
         }
         self.access = self.access.or(weaker.access);
         self

@@ -296,9 +296,13 @@ impl Config {
         config.integration.tags = layer.tags;
         config.checks = checks::resolve(layer.checks, &origins)?;
         thresholds::resolve(&mut config.integration, layer.thresholds.unwrap_or_default(), &origins)?;
-        config.endpoints =
-            endpoints::resolve(layer.endpoints.unwrap_or_default(), &layer.integration.routes, &origins)?;
+        config.endpoints = endpoints::resolve(
+            layer.endpoints.unwrap_or_default(),
+            &layer.integration.of_endpoints,
+            &origins,
+        )?;
         config.integration.routes = endpoints::routes(&config.endpoints);
+        config.integration.channels = endpoints::channels(&config.endpoints);
         config.access = layer.access.map(|access| access.resolve(&origins)).transpose()?;
         if let Some(source) = layer.secret {
             config.secrets = Secrets::load(&source, &origins.of("secret_file"))?;

@@ -10,7 +10,7 @@ use super::Config;
 use super::checks::{CHECK, check_key};
 use super::definition::Given;
 use super::definition::{Definition, Value};
-use super::endpoint::{ROUTE_KEYS, Secret};
+use super::endpoint::Secret;
 use super::endpoints::{ENDPOINT, endpoint_key};
 use super::instance::{INSTANCE, instance_key};
 use super::integration::resources::{RESOURCE, resource_key};
@@ -213,13 +213,8 @@ impl Lines<'_> {
             self.push("\n[[endpoints]]");
             let shown = ENDPOINT.iter().filter(|definition| definition.key != "url");
             self.settings(shown, &settings.given, |key| endpoint_key(index, key));
-            for (key, values) in ROUTE_KEYS
-                .into_iter()
-                .zip([&settings.route.services, &settings.route.tags])
-            {
-                if !values.is_empty() {
-                    self.table_value(&endpoint_key(index, key), key, &as_toml(Value::Texts(values.clone())));
-                }
+            for (key, value) in &settings.further {
+                self.table_value(&endpoint_key(index, key), key, &as_toml(value.clone()));
             }
             if settings.given.url.is_some() {
                 let from = config.origin_comment(&endpoint_key(index, "url"));

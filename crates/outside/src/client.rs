@@ -1,6 +1,7 @@
-//! HTTP requests to one endpoint. Redirects are not followed.
+//! Requests to one endpoint, by HTTP or SMTP. Redirects are not followed.
 
 mod connecting;
+mod smtp;
 mod tunnel;
 
 use std::io;
@@ -18,10 +19,11 @@ use hyper::{Method, Request};
 use tokio::time::{Instant, timeout};
 
 use self::connecting::{CONNECT_TIMEOUT, Connected, Connector};
+use self::smtp::Mailer;
 use crate::network::Network;
 use crate::rules::address::{AddressError, Reach};
-use crate::rules::endpoint::{Proxy, ProxyError};
-use crate::rules::{Endpoint, SecretError, Url};
+use crate::rules::endpoint::{Proxy, ProxyError, Routed};
+use crate::rules::{SecretError, Url};
 
 /// Longest time of a request, from the look-up of the name to the end of the answer. The Standard Webhooks
 /// specification recommends 15 to 30 s.
@@ -50,19 +52,23 @@ pub(crate) struct Transport {
 pub(crate) struct Client {
     connector: Connector,
     method: Method,
+    /// Only for a mail server.
+    mailer: Option<Mailer>,
     /// Connections without a request, each with the time of its last response.
     idle: Mutex<Vec<(Connected, Instant)>>,
 }
 
-/// An HTTP answer.
-#[derive(Debug)]
-pub(crate) struct HttpAnswer {
+/// The answer of an endpoint.
+#[derive(Debug, Default)]
+pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
     /// The time by the clock of the endpoint, to the second.
     pub(crate) date: Option<Timestamp>,
+    /// Whether a mail was accepted for only some of its recipients.
+    pub(crate) is_partial: bool,
     /// The beginning of the body.
-    text: String,
+    pub(crate) text: String,
 }
 
 impl Client {
@@ -70,17 +76,33 @@ impl Client {
         Self {
             connector: Connector::new(transport, url, reach),
             method: Method::POST,
+            mailer: None,
             idle: Mutex::default(),
         }
     }
 
+    /// `None` if the endpoint has no URL, which its check prevents.
+    pub(crate) fn of(transport: &Arc<Transport>, routed: &Routed, reach: Reach) -> Option<Self> {
+        let mut client = Self::new(transport.clone(), routed.target()?, reach);
+        if let Some(channel) = routed.channel.as_ref().filter(|channel| channel.server.is_some()) {
+            client.mailer = Some(Mailer::new(channel, routed.endpoint.secrets.first())?);
+        }
+        Some(client)
+    }
+
     /// Whether a connection can be opened. No request is sent.
     pub(crate) async fn can_connect(&self) -> bool {
-        matches!(timeout(REQUEST_TIMEOUT, self.connector.connect()).await, Ok(Ok(_)))
+        match &self.mailer {
+            Some(mailer) => matches!(
+                timeout(REQUEST_TIMEOUT, mailer.connect(&self.connector)).await,
+                Ok(Ok(_))
+            ),
+            None => matches!(timeout(REQUEST_TIMEOUT, self.connector.connect()).await, Ok(Ok(_))),
+        }
     }
 
     /// Sends a single `GET`, and waits for the answer.
-    pub(crate) async fn get(mut self) -> Result<HttpAnswer, PostError> {
+    pub(crate) async fn get(mut self) -> Result<Answer, PostError> {
         self.method = Method::GET;
         self.post(|| Ok((HeaderMap::new(), Bytes::new()))).await
     }
@@ -88,8 +110,12 @@ impl Client {
     /// Sends a request, and waits for the answer. `request` makes the headers and the body, once there is a connection.
     pub(crate) async fn post(
         &self,
-        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
-    ) -> Result<HttpAnswer, PostError> {
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), PostError>,
+    ) -> Result<Answer, PostError> {
+        if let Some(mailer) = &self.mailer {
+            // In a box, so that the requests to webhooks stay small.
+            return Box::pin(mailer.send(&self.connector, || Ok(request()?.1))).await;
+        }
         let answered = timeout(REQUEST_TIMEOUT, self.exchange(request))
             .await
             .unwrap_or(Err(PostError::TimedOut));
@@ -102,8 +128,8 @@ impl Client {
 
     async fn exchange(
         &self,
-        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
-    ) -> Result<HttpAnswer, PostError> {
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), PostError>,
+    ) -> Result<Answer, PostError> {
         let (connection, was_idle) = match self.take_idle() {
             Some(connection) => (connection, true),
             None => (self.connector.connect().await?, false),
@@ -118,12 +144,7 @@ impl Client {
     }
 
     /// Sends a request over a connection, and keeps that for the next one, unless it is closed.
-    async fn send(
-        &self,
-        mut connection: Connected,
-        headers: &HeaderMap,
-        body: &Bytes,
-    ) -> Result<HttpAnswer, PostError> {
+    async fn send(&self, mut connection: Connected, headers: &HeaderMap, body: &Bytes) -> Result<Answer, PostError> {
         let request = self.request(&connection, headers, body).ok_or(PostError::Invalid)?;
         connection.http.ready().await.map_err(PostError::lost)?;
         let sent = connection.http.send(request).await;
@@ -145,10 +166,11 @@ impl Client {
         if body.is_some() && !connection.http.is_closed() {
             self.idle.lock().push((connection, Instant::now()));
         }
-        Ok(HttpAnswer {
+        Ok(Answer {
             status,
             retry_after,
             date,
+            is_partial: false,
             text: String::from_utf8_lossy(&body.unwrap_or_default()).into_owned(),
         })
     }
@@ -180,11 +202,20 @@ impl Client {
     }
 }
 
-impl HttpAnswer {
+impl Answer {
+    /// Whether the endpoint has accepted the request, for all recipients.
+    pub(crate) fn is_accepted(&self) -> bool {
+        (200..300).contains(&self.status) && !self.is_partial
+    }
+
     /// The part of the body for people: its beginning, in printable characters, without the secrets of the endpoint.
-    pub(crate) fn excerpt(&self, endpoint: &Endpoint) -> String {
+    pub(crate) fn excerpt(&self, routed: &Routed) -> String {
+        // These services repeat the message that they have accepted.
+        if routed.channel.is_some() && self.is_accepted() {
+            return String::new();
+        }
         // Shortened last, since a part of a secret is not recognised.
-        let text = endpoint.redact(&self.text);
+        let text = routed.redact(&self.text);
         text.trim().escape_debug().take(EXCERPT_CHARS).collect()
     }
 }
@@ -212,6 +243,8 @@ pub(crate) enum PostError {
     Invalid,
     #[error("the request cannot be signed: {0}")]
     Secret(#[from] SecretError),
+    #[error("the mail server cannot be used: {}", bellwether_text::without_middle(.0))]
+    Smtp(#[from] lettre::transport::smtp::Error),
     #[error("status {0}")]
     Denied(u16),
     #[error("through the proxy {proxy}: {failure}")]
@@ -263,7 +296,7 @@ fn http_date(text: &str) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use crate::rules::Kind;
+    use crate::rules::{Endpoint, Kind};
 
     use super::*;
 
@@ -272,13 +305,14 @@ mod tests {
         let path = "/hook/0123456789abcdef";
         let endpoint = Endpoint::new(Kind::Slack).with_secrets([&*format!("https://a.example{path}")]);
         let before = "x".repeat(EXCERPT_CHARS - 10);
-        let answer = HttpAnswer {
+        let answer = Answer {
             status: 404,
             retry_after: None,
             date: None,
+            is_partial: false,
             text: format!(" {before}{path}\n"),
         };
-        assert_eq!(answer.excerpt(&endpoint.unwrap()), before + "…");
+        assert_eq!(answer.excerpt(&endpoint.unwrap().into()), before + "…");
     }
 
     #[test]

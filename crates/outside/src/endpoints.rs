@@ -23,7 +23,7 @@ use crate::on_call::Memory;
 use crate::received::ReceivedAlerts;
 use crate::rules::EndpointName;
 use crate::rules::address::Reach;
-use crate::rules::endpoint::Routed;
+use crate::rules::endpoint::{Channel, Kind, Routed};
 use crate::rules::health::{Health, Switch};
 use crate::rules::received::ReceivedAlert;
 use crate::rules::told::Notification;
@@ -52,7 +52,8 @@ pub(crate) struct Inner {
     pub(crate) memory: Arc<Memory>,
     /// All other tasks.
     services: TaskTracker,
-    settings: Mutex<Settings>,
+    /// With the channels of its endpoints. They change together, so that no secret goes to the server of another configuration.
+    settings: Mutex<(Settings, BTreeMap<String, Channel>)>,
     received: ReceivedAlerts,
     /// Ends the tasks that send.
     stop: CancellationToken,
@@ -109,6 +110,9 @@ impl Endpoints {
 
     /// Replaces the endpoints of the configuration. The messages for a removed one are kept until it is
     /// [removed](Self::remove). Returns whether anything has changed, secrets included.
+    ///
+    /// Routes, and the settings of the kinds that [`Kind`] lacks, are part of the node's configuration. So call
+    /// [`Node::take_over`] first.
     pub fn configure(&self, mut settings: Settings) -> bool {
         let inner = &self.inner;
         let changed_at = *settings.changed_at.get_or_insert_with(|| inner.node.timestamp());
@@ -120,10 +124,11 @@ impl Endpoints {
                 tracing::warn!(endpoint = %name, %err, "the work group of a webhook cannot be set; will retry");
             }
         }
+        let channels = inner.node.integration().channels();
         let has_changed = {
             let mut current = inner.settings.lock();
-            let has_changed = current.endpoints != settings.endpoints;
-            *current = settings;
+            let has_changed = current.0.endpoints != settings.endpoints || current.1 != channels;
+            *current = (settings, channels);
             has_changed
         };
         inner.shared.notify();
@@ -168,7 +173,25 @@ impl Endpoints {
 
 impl Inner {
     fn settings(&self) -> Settings {
-        self.settings.lock().clone()
+        self.settings.lock().0.clone()
+    }
+
+    /// The endpoints of this node's configuration.
+    fn configured(&self) -> BTreeMap<EndpointName, Routed> {
+        let (settings, mut channels) = self.settings.lock().clone();
+        let all = settings.endpoints.into_iter().map(|(name, endpoint)| {
+            let channel = channels.remove(name.as_str()).filter(|_| endpoint.kind == Kind::Slack);
+            let route = self.configured_route(&name);
+            (
+                name,
+                Routed {
+                    endpoint,
+                    route,
+                    channel,
+                },
+            )
+        });
+        all.collect()
     }
 
     /// Whether the endpoint is neither paused nor disabled.
@@ -185,7 +208,7 @@ impl Inner {
     /// The endpoints that clients have defined.
     fn defined(&self) -> BTreeMap<EndpointName, Routed> {
         let all = self.shared.all::<Routed>(keys::DEFINITIONS).into_iter();
-        let valid = all.filter(|(_, routed)| routed.endpoint.check().is_ok());
+        let valid = all.filter(|(_, routed)| routed.check().is_ok());
         valid
             .filter_map(|(name, endpoint)| Some((name.parse().ok()?, endpoint)))
             .collect()
@@ -221,21 +244,22 @@ impl Inner {
 
     /// The endpoints to which this node can send. Endpoints of its configuration come before others with the same name.
     pub(crate) fn assignments(&self) -> BTreeMap<EndpointName, Assignment> {
-        let Settings {
-            endpoints, networks, ..
-        } = self.settings();
-        let mut all = BTreeMap::new();
+        let (networks, mut all) = (self.settings.lock().0.networks.clone(), BTreeMap::new());
+        let within = |reach: Reach| {
+            move |(name, routed)| {
+                (
+                    name,
+                    Assignment {
+                        routed,
+                        reach: reach.clone(),
+                    },
+                )
+            }
+        };
         if !networks.is_empty() {
-            let reach = Reach::Only(networks);
-            all.extend(self.defined().into_iter().map(|(name, Routed { endpoint, route })| {
-                let reach = reach.clone();
-                (name, Assignment { endpoint, route, reach })
-            }));
+            all.extend(self.defined().into_iter().map(within(Reach::Only(networks))));
         }
-        all.extend(endpoints.into_iter().map(|(name, endpoint)| {
-            let (route, reach) = (self.configured_route(&name), Reach::Anywhere);
-            (name, Assignment { endpoint, route, reach })
-        }));
+        all.extend(self.configured().into_iter().map(within(Reach::Anywhere)));
         all
     }
 

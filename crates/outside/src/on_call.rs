@@ -16,8 +16,9 @@ use std::time::Duration;
 use bellwether::Timestamp;
 use bellwether::catalogue::families::alerts::DeliveryStatus;
 use bellwether_lock::Mutex;
+use bytes::Bytes;
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderValue};
 use tokio::time::{Instant, sleep};
 
 use self::comparison::Comparison;
@@ -26,16 +27,21 @@ pub(crate) use self::holding::open_keys;
 use self::overdue::Overdue;
 pub(crate) use self::standby::Standby;
 pub(crate) use self::unserved::Unserved;
+use crate::client::PostError;
 use crate::rules::agenda::Agenda;
+use crate::rules::endpoint::Routed;
 use crate::rules::flapping::Flapping;
 use crate::rules::incident::Notice;
+use crate::rules::notice::{Rate, Request};
 use crate::rules::pace::Next;
-use crate::rules::{Endpoint, EndpointName, Kind, notice, turn};
+use crate::rules::{EndpointName, Kind, notice, turn};
 use crate::sending::{Sending, Subject};
 use crate::shared::Served;
 
 /// How often the alerts are compared with the incidents at the service.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Longest part of the interval of a service that is kept after a failure, so that a hand-over does not wait for it.
+const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(2);
 /// A clock that differs by no more from another counts as right.
 const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
 
@@ -44,7 +50,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
 pub(crate) struct Memory {
     pub(crate) flapping: Mutex<Flapping>,
     /// When each service has last called a notice of this node invalid, and with which settings.
-    refused: Mutex<BTreeMap<EndpointName, (Endpoint, Instant)>>,
+    refused: Mutex<BTreeMap<EndpointName, (Routed, Instant)>>,
 }
 
 /// The state of the task that sends to one service.
@@ -75,10 +81,10 @@ struct Trouble {
 /// Keeps a service informed, until this node has to stop, or has handed the service over to another node.
 /// Unless the service `is_on`, nothing is sent, and its pages become overdue.
 pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool) {
-    let kind = sending.endpoint.kind;
+    let interval = Rate::of(&sending.routed).interval;
     let mut task = OnCall {
         sending: sending.clone(),
-        agenda: Agenda::new(kind),
+        agenda: Agenda::of(&sending.routed),
         comparison: Comparison::default(),
         trouble: None,
         memory,
@@ -104,19 +110,24 @@ pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool)
                 .on_due(&sending, &mut due, &task.comparison.known, obstacle);
         }
         let (notices, tries) = task.agenda.next(due, &task.comparison.known, sending.elapsed());
-        if !is_on || notices.is_empty() || sending.paused_until().is_some() {
-            sending.stop.run_until_cancelled(sleep(CHECK_EVERY)).await;
-        } else if matches!(task.send(&notices, tries).await, None | Some(Next::Gone)) {
-            return;
-        } else {
-            sleep(notice::interval(kind)).await;
-        }
+        let pause = match !is_on || notices.is_empty() || sending.paused_until().is_some() {
+            true => CHECK_EVERY,
+            false => match task.send(notices, tries).await {
+                None | Some(Next::Gone) => return,
+                Some(Next::Done) => interval,
+                Some(_) => interval.min(INTERVAL_AFTER_FAILURE),
+            },
+        };
+        sending.stop.run_until_cancelled(sleep(pause)).await;
     }
 }
 
 impl OnCall {
     /// Sends one request. `None` if this node has stopped being the sender while it waited for a connection.
-    async fn send(&mut self, notices: &[Notice], tries: u32) -> Option<Next> {
+    async fn send(&mut self, mut notices: Vec<Notice>, tries: u32) -> Option<Next> {
+        let id = rand::random();
+        notice::prepare(&self.sending.routed, &mut notices, &self.comparison.known, id);
+        let notices = notices.as_slice();
         let (sending, first, began) = (&*self.sending, &notices.first()?.incident, Instant::now());
         let subject = Subject {
             id: &format!("alert {}", first.id),
@@ -130,8 +141,13 @@ impl OnCall {
             has_connected.store(true, Ordering::Relaxed);
             first_tries = self.comparison.record_unconfirmed(sending, &news);
             sent_at = time_at_service(sending, self.clock);
-            let body = notice::body(&sending.endpoint, sending.node.cluster(), notices, sent_at);
-            Ok((headers(&sending.endpoint), body.to_string().into()))
+            for_client(Request::of(
+                &sending.routed,
+                sending.node.cluster(),
+                notices,
+                id,
+                sent_at,
+            ))
         };
         let relieved = async {
             while has_connected.load(Ordering::Relaxed) || !hands_over(sending, self.trouble) {
@@ -146,16 +162,17 @@ impl OnCall {
         self.clock = sent.date.map(|date| (date, Instant::now())).or(self.clock);
         // Alertmanager accepts an alert whose end has passed by its clock, and calls nobody.
         let is_mistimed =
-            sending.endpoint.kind == Kind::Alertmanager && sent.date.is_some_and(|date| differ(date, sent_at));
+            sending.routed.endpoint.kind == Kind::Alertmanager && sent.date.is_some_and(|date| differ(date, sent_at));
         self.is_correcting = is_mistimed && sent.next == Next::Done && !self.is_correcting;
         if self.is_correcting {
             return Some(Next::Retry(Duration::ZERO));
         }
         if sent.outcome.is_invalid() {
-            let refusal = (sending.endpoint.clone(), Instant::now());
+            let refusal = (sending.routed.clone(), Instant::now());
             self.memory.refused.lock().insert(sending.name.clone(), refusal);
         }
-        self.agenda.on_result(notices, sent.next, sending.elapsed());
+        self.agenda
+            .on_outcome(notices, sent.outcome, sent.next, sending.elapsed());
         self.trouble = sent.outcome.may_be_local().then(|| Trouble {
             since: self.trouble.map_or(began, |trouble| trouble.since),
             has_connected: has_connected.load(Ordering::Relaxed),
@@ -170,7 +187,12 @@ impl OnCall {
             Next::Done => {
                 Overdue::on_success(sending);
                 self.comparison.record(sending, &news);
-                notifications::report(sending, &news, &DeliveryStatus::Sent, None);
+                notifications::report(
+                    sending,
+                    &news,
+                    &DeliveryStatus::Sent,
+                    sent.is_partial.then_some(&*sent.reason),
+                );
             }
             _ => {
                 self.overdue.on_failure(sending, &news, &sent, began.elapsed());
@@ -212,15 +234,13 @@ pub(crate) fn differ(one: Timestamp, other: Timestamp) -> bool {
     one.since(other).max(other.since(one)) > CLOCK_TOLERANCE
 }
 
-/// The headers of a request.
-pub(crate) fn headers(endpoint: &Endpoint) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if let (Kind::Alertmanager, Some(token)) = (endpoint.kind, endpoint.secrets.first())
-        && let Ok(mut value) = HeaderValue::from_str(&format!("Bearer {}", token.expose()))
-    {
-        value.set_sensitive(true);
-        headers.insert(AUTHORIZATION, value);
+/// The headers and the body of a request, if one could be made.
+pub(crate) fn for_client(request: Option<Request>) -> Result<(HeaderMap, Bytes), PostError> {
+    let (request, mut headers) = (request.ok_or(PostError::Invalid)?, HeaderMap::new());
+    for (name, value) in request.headers {
+        let mut value = HeaderValue::try_from(value).map_err(|_| PostError::Invalid)?;
+        value.set_sensitive(AUTHORIZATION == name);
+        headers.insert(name, value);
     }
-    headers
+    Ok((headers, request.body.into()))
 }

@@ -43,7 +43,7 @@ impl Problems {
         if !knows_all(inner) {
             return;
         }
-        let has_service = own.values().any(|known| known.endpoint.kind.is_on_call());
+        let has_service = own.values().any(|known| known.routed.endpoint.kind.is_on_call());
         let can_page = node.alerts().is_up_to_date()
             && without_sender.values().all(Option::is_none)
             && !failing(shared)

@@ -14,9 +14,9 @@ pub(crate) const ENDPOINT: &str = "endpoint";
 /// The change of a definition, for `audit`. Of the URL and the secrets it only tells that they have changed.
 pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Routed>, after: Option<&Routed>) -> Change {
     let shown = |routed: &Routed| {
-        let (mut fields, endpoint) = (view::settings(routed), &routed.endpoint);
-        fields["kind"] = endpoint.kind.name().into();
-        fields["address"] = json!(endpoint.target().map(|url| url.origin()));
+        let mut fields = view::settings(routed);
+        fields["kind"] = routed.kind_name().into();
+        fields["address"] = json!(routed.address());
         fields
     };
     let mut change = Change::between(

@@ -75,7 +75,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
         tokio::select! {
             _ = changes.changed() => {}
             _ = checks.tick() => {
-                if inner.assignments().values().any(|known| known.endpoint.kind.is_on_call()) {
+                if inner.assignments().values().any(|known| known.routed.endpoint.kind.is_on_call()) {
                     let open = on_call::open_keys(&inner.node);
                     inner.memory.flapping.lock().on_open(open, inner.node.uptime());
                 }
@@ -100,7 +100,7 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     };
     // A node that stops is not ready, and still sends to its webhooks.
     let is_stopping = inner.stop_on_call.is_cancelled();
-    let may_send = |name: &EndpointName, assignment: &Assignment| match assignment.endpoint.kind.is_on_call() {
+    let may_send = |name: &EndpointName, assignment: &Assignment| match assignment.routed.endpoint.kind.is_on_call() {
         true => !is_stopping && (has_settled || pages_alone(inner)),
         false => inner.is_on(name) && (is_stopping || has_settled),
     };
@@ -122,7 +122,7 @@ fn start(
     assignment: Assignment,
     stop: &CancellationToken,
 ) -> Result<Option<Running>, GroupError> {
-    let stop = match assignment.endpoint.kind.is_on_call() {
+    let stop = match assignment.routed.endpoint.kind.is_on_call() {
         true => inner.stop_on_call.child_token(),
         false => stop.child_token(),
     };
@@ -137,15 +137,15 @@ fn start(
     );
     let Some(sending) = sending else { return Ok(None) };
     let (sending, tasks) = (Arc::new(sending), TaskTracker::new());
-    let (mut started, is_on) = (1, !assignment.endpoint.kind.is_on_call() || inner.is_on(name));
-    if assignment.endpoint.kind.is_on_call() {
+    let (mut started, is_on) = (1, !assignment.routed.endpoint.kind.is_on_call() || inner.is_on(name));
+    if assignment.routed.endpoint.kind.is_on_call() {
         // Two trackers: one for this endpoint, and one for all, which a stop of the node waits for.
         inner
             .on_call_tasks
             .spawn(tasks.track_future(on_call::run(sending, inner.memory.clone(), is_on)));
     } else {
-        webhook::set_groups(node, name, &assignment.endpoint, inner.configured_at(name))?;
-        let instances = assignment.endpoint.by_instance();
+        webhook::set_groups(node, name, &assignment.routed.endpoint, inner.configured_at(name))?;
+        let instances = assignment.routed.endpoint.by_instance();
         started = instances.len();
         for instance in instances.into_keys() {
             inner

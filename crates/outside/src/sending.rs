@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::alerts::Selector;
 use bellwether::{Node, NodeId, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_problems::Kind;
@@ -14,13 +13,14 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::client::{Client, Transport};
+use crate::client::{Client, PostError, Transport};
 use crate::reports::change_of_switch;
 use crate::rules::address::Reach;
+use crate::rules::endpoint::Routed;
 use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
 use crate::rules::waiting::Waiting;
-use crate::rules::{Endpoint, EndpointName, SecretError, turn};
+use crate::rules::{EndpointName, notice, turn};
 use crate::shared::{Served, Shared};
 use crate::{keys, problems};
 
@@ -32,8 +32,7 @@ const FAILURE_EVERY: Duration = Duration::from_secs(1);
 /// An endpoint, and to which addresses its requests may go.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assignment {
-    pub(crate) endpoint: Endpoint,
-    pub(crate) route: Selector,
+    pub(crate) routed: Routed,
     pub(crate) reach: Reach,
 }
 
@@ -43,9 +42,7 @@ pub(crate) struct Sending {
     pub(crate) node: Node,
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: EndpointName,
-    pub(crate) endpoint: Endpoint,
-    /// The alerts that an on-call service takes.
-    pub(crate) route: Selector,
+    pub(crate) routed: Routed,
     /// Cancelled when this node has to stop sending.
     pub(crate) stop: CancellationToken,
     client: Client,
@@ -75,6 +72,8 @@ pub(crate) struct Sent {
     pub(crate) outcome: Outcome,
     /// The status or the error, for people.
     pub(crate) reason: String,
+    /// Whether a mail was accepted for only some of its recipients. The reason names the others.
+    pub(crate) is_partial: bool,
     /// The time of the answer, by the clock of the endpoint.
     pub(crate) date: Option<Timestamp>,
 }
@@ -96,19 +95,18 @@ impl Sending {
         shared: &Arc<Shared>,
         transport: &Arc<Transport>,
         name: EndpointName,
-        Assignment { endpoint, route, reach }: Assignment,
+        Assignment { routed, reach }: Assignment,
         stop: CancellationToken,
     ) -> Option<Self> {
         let health = shared.get(&keys::health(&name)).unwrap_or_default();
-        let is_on_call = endpoint.kind.is_on_call();
+        let is_on_call = routed.endpoint.kind.is_on_call();
         Some(Self {
-            client: Client::new(transport.clone(), endpoint.target()?, reach),
-            requests: Semaphore::new(endpoint.max_requests as usize),
+            client: Client::of(transport, &routed, reach)?,
+            requests: Semaphore::new(routed.endpoint.max_requests as usize),
             node: node.clone(),
             shared: shared.clone(),
             name,
-            endpoint,
-            route,
+            routed,
             stop,
             began: Instant::now(),
             state: Mutex::new(State {
@@ -134,7 +132,7 @@ impl Sending {
     /// Number of requests that may be under way at present: one while the endpoint fails.
     pub(crate) fn max_requests(&self) -> u32 {
         match self.state.lock().pace.is_healthy() {
-            true => self.endpoint.max_requests,
+            true => self.routed.endpoint.max_requests,
             false => 1,
         }
     }
@@ -150,7 +148,7 @@ impl Sending {
     pub(crate) async fn send(
         &self,
         subject: Subject<'_>,
-        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), PostError>,
     ) -> Next {
         let _permit = match self.admitted().await {
             Ok(permit) => permit,
@@ -164,18 +162,16 @@ impl Sending {
     pub(crate) async fn send_now(
         &self,
         subject: Subject<'_>,
-        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), PostError>,
     ) -> Sent {
         let began = self.elapsed();
         let result = self.client.post(request).await;
         let date = result.as_ref().ok().and_then(|answer| answer.date);
+        let is_partial = result.as_ref().is_ok_and(|answer| answer.is_partial);
         let (outcome, reason) = match result {
             Ok(answer) => {
-                let outcome = Outcome::Answered {
-                    status: answer.status,
-                    retry_after: answer.retry_after,
-                };
-                let reason = format!("status {} {}", answer.status, answer.excerpt(&self.endpoint));
+                let outcome = notice::outcome(&self.routed, answer.status, answer.retry_after, &answer.text);
+                let reason = format!("status {} {}", answer.status, answer.excerpt(&self.routed));
                 (outcome, reason.trim_end().to_owned())
             }
             Err(err) => (Outcome::NoAnswer, err.to_string()),
@@ -197,6 +193,12 @@ impl Sending {
         match next {
             // Nothing must be left of an endpoint that was removed during the request.
             _ if !self.shared.has_endpoint(&self.name) => {}
+            Next::Done if is_partial => {
+                tracing::warn!(endpoint = %self.name, reason, "the mail server has refused some recipients");
+                let failure = Failure::new(self.node.timestamp(), &reason, subject.id, subject.tries);
+                self.state.lock().health.on_failure(failure);
+                self.on_success();
+            }
             Next::Done => self.on_success(),
             Next::Gone => {
                 self.on_failure(outcome, &reason, subject);
@@ -212,6 +214,7 @@ impl Sending {
             next,
             outcome,
             reason,
+            is_partial,
             date,
         }
     }
@@ -251,7 +254,7 @@ impl Sending {
     async fn admitted(&self) -> Result<SemaphorePermit<'_>, Duration> {
         let permits = match self.state.lock().pace.is_healthy() {
             true => 1,
-            false => self.endpoint.max_requests,
+            false => self.routed.endpoint.max_requests,
         };
         let permit = tokio::select! {
             // Never closed.
@@ -265,7 +268,7 @@ impl Sending {
     }
 
     fn on_success(&self) {
-        let is_reported = self.endpoint.kind.is_on_call() && self.is_reported();
+        let is_reported = self.routed.endpoint.kind.is_on_call() && self.is_reported();
         let (is_over, health) = {
             let mut state = self.state.lock();
             let was_failing = state.health.failing_since.is_some();
@@ -292,7 +295,8 @@ impl Sending {
                 .failures
                 .first()
                 .is_some_and(|last| last.at.after(ALERT_AFTER) <= now);
-            if self.endpoint.kind.is_on_call() && is_unrelated && subject.tries == 1 && !state.health.is_reported {
+            if self.routed.endpoint.kind.is_on_call() && is_unrelated && subject.tries == 1 && !state.health.is_reported
+            {
                 (state.health.failing_since, state.failing_here_since) = (None, None);
             }
             let is_first = state.health.failing_since.is_none();
@@ -307,14 +311,14 @@ impl Sending {
             }
             // The senders of an on-call service change sooner, so their failures add up.
             state.health.is_reported |=
-                self.endpoint.kind.is_on_call() && state.health.has_failed_for(ALERT_AFTER, now);
-            let is_over = state.health.must_be_disabled(self.endpoint.kind, now);
+                self.routed.endpoint.kind.is_on_call() && state.health.has_failed_for(ALERT_AFTER, now);
+            let is_over = state.health.must_be_disabled(self.routed.endpoint.kind, now);
             (is_over, is_long, state.due(is_first || is_long, FAILURE_EVERY))
         };
         if let Some(health) = health {
             self.shared.set(&keys::health(&self.name), &health);
         }
-        if is_long && (outcome.may_be_local() || !self.endpoint.kind.is_on_call()) {
+        if is_long && (outcome.may_be_local() || !self.routed.endpoint.kind.is_on_call()) {
             // Another node may reach it.
             self.hand_over(|_| true);
         }

@@ -1,6 +1,7 @@
 //! Test requests, by which an operator checks whether an endpoint works.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether::Node;
 use bytes::Bytes;
@@ -8,21 +9,25 @@ use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use serde::Serialize;
 use serde_json::{Map, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, PostError, Transport};
-use crate::rules::endpoint::Body;
+use crate::rules::endpoint::{Body, Routed};
 use crate::rules::incident::{Event, Incident, Notice};
-use crate::rules::{Endpoint, EndpointName, SecretError, notice};
+use crate::rules::notice::{Request, TEST_KEY};
+use crate::rules::{EndpointName, Kind, notice};
 use crate::sending::Assignment;
 use crate::{on_call, webhook};
+
+/// Pause before a person is sent the end of the test: Slack and Telegram take one message in a second.
+const BEFORE_END: Duration = Duration::from_millis(1100);
 
 /// The result of a test request.
 #[derive(Debug, Clone, Serialize)]
 pub struct Tested {
     /// Whether the endpoint has accepted it.
     pub ok: bool,
-    /// The HTTP status, if there was an answer.
+    /// The HTTP status or the reply code of SMTP, if there was an answer.
     pub status: Option<u16>,
     /// The answer of the endpoint, or why there is none.
     pub answer: String,
@@ -35,14 +40,17 @@ pub(crate) async fn run(
     node: &Node,
     transport: &Arc<Transport>,
     name: &EndpointName,
-    Assignment { endpoint, reach, .. }: Assignment,
+    Assignment { routed, reach }: Assignment,
 ) -> Tested {
-    let began = Instant::now();
+    let mut began = Instant::now();
     let answered = async {
-        let url = endpoint.target().ok_or(PostError::Invalid)?;
-        let client = Client::new(transport.clone(), url, reach);
+        let client = Client::of(transport, &routed, reach).ok_or(PostError::Invalid)?;
         let mut last = None;
-        for request in requests(node, name, &endpoint)? {
+        for request in requests(node, name, &routed)? {
+            if last.is_some() && routed.endpoint.kind == Kind::Slack {
+                sleep(BEFORE_END).await;
+                began += BEFORE_END;
+            }
             let answer = client.post(|| Ok(request)).await?;
             let is_refused = !(200..300).contains(&answer.status);
             last = Some(answer);
@@ -52,26 +60,26 @@ pub(crate) async fn run(
         }
         last.ok_or(PostError::Invalid)
     };
-    let (status, answer) = match answered.await {
-        Ok(answer) => (Some(answer.status), answer.excerpt(&endpoint)),
-        Err(err) => (None, err.to_string()),
+    let (ok, status, answer) = match answered.await {
+        Ok(answer) => (answer.is_accepted(), Some(answer.status), answer.excerpt(&routed)),
+        Err(err) => (false, None, err.to_string()),
     };
     Tested {
-        ok: status.is_some_and(|status| (200..300).contains(&status)),
+        ok,
         status,
-        answer: endpoint.redact(&answer),
+        answer: routed.endpoint.redact(&answer),
         milliseconds: began.elapsed().as_millis() as u64,
     }
 }
 
-fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec<(HeaderMap, Bytes)>, SecretError> {
-    let now = node.timestamp();
+fn requests(node: &Node, name: &EndpointName, routed: &Routed) -> Result<Vec<(HeaderMap, Bytes)>, PostError> {
+    let (endpoint, now) = (&routed.endpoint, node.timestamp());
     let id = format!("test_{name}_{}", now.as_millis());
     if endpoint.kind.is_on_call() {
         let incident = Incident {
             of_alert: None,
             id,
-            key: format!("endpoint_test:{name}"),
+            key: format!("{TEST_KEY}{name}"),
             severity: endpoint.severity,
             title: format!("This is a test of the endpoint {name}"),
             source: "bellwether".to_owned(),
@@ -80,12 +88,14 @@ fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec
             raised_at: now,
             acknowledged_by: None,
         };
-        let requests = [Event::Trigger, Event::Resolve].map(|event| {
-            let incident = incident.clone();
-            let body = notice::body(endpoint, node.cluster(), &[Notice { event, incident }], now);
-            (on_call::headers(endpoint), body.to_string().into())
+        let mut notices = [Notice::new(Event::Trigger, incident)];
+        let requests = [Event::Trigger, Event::Resolve].into_iter().map(|event| {
+            let id = rand::random();
+            notices[0].event = event;
+            notice::prepare(routed, &mut notices, &[], id);
+            on_call::for_client(Request::of(routed, node.cluster(), &notices, id, now))
         });
-        return Ok(requests.into());
+        return requests.collect();
     }
     let data = json!({"test": true, "endpoint": name});
     let (content_type, body) = match endpoint.body {

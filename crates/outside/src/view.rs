@@ -6,9 +6,9 @@ use bellwether_message::views::report::AlertFilter;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::rules::EndpointName;
 use crate::rules::endpoint::{Routed, Selection};
 use crate::rules::health::{Failure, Health, Switch};
-use crate::rules::{Endpoint, EndpointName, Url};
 
 /// An endpoint, its state, and its pending messages.
 #[derive(Debug, Clone, Serialize)]
@@ -65,7 +65,6 @@ impl EndpointView {
         (switch, now): (Switch, Timestamp),
         metrics: GroupFigures,
     ) -> Self {
-        let endpoint = routed.map(|routed| &routed.endpoint);
         let on_call = routed.filter(|routed| routed.endpoint.kind.is_on_call());
         let is_on = switch.is_on(now);
         let failure = health.failures.first().filter(|_| health.failing_since.is_some());
@@ -77,10 +76,10 @@ impl EndpointView {
             Switch::Active | Switch::Paused { .. } => ("active", None, failure),
         };
         Self {
-            kind: endpoint.map(|endpoint| endpoint.kind.name()),
+            kind: routed.map(Routed::kind_name),
             defined_in,
             changed_by: None,
-            address: endpoint.and_then(Endpoint::target).as_ref().map(Url::origin),
+            address: routed.and_then(Routed::address),
             settings: routed.map(settings).unwrap_or_default(),
             earlier_nodes: Vec::new(),
             takes: on_call.map(|routed| AlertFilter {
@@ -103,8 +102,14 @@ impl EndpointView {
 }
 
 /// The settings that count for the kind of the endpoint.
-pub(crate) fn settings(Routed { endpoint, route }: &Routed) -> Value {
-    match endpoint.kind.is_on_call() {
+pub(crate) fn settings(
+    Routed {
+        endpoint,
+        route,
+        channel,
+    }: &Routed,
+) -> Value {
+    let mut settings = match endpoint.kind.is_on_call() {
         true => json!({
             "severity": endpoint.severity,
             "level": endpoint.level,
@@ -120,5 +125,9 @@ pub(crate) fn settings(Routed { endpoint, route }: &Routed) -> Value {
             "severity": endpoint.least_severity,
             "secrets": endpoint.secrets.len(),
         }),
+    };
+    if let Some(channel) = channel.as_ref().filter(|channel| !channel.to.is_empty()) {
+        (settings["from"], settings["to"]) = (json!(channel.from), json!(channel.to));
     }
+    settings
 }

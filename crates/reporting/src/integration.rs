@@ -155,6 +155,12 @@ impl Integration {
         self.state().settings.borrow().proxy.clone()
     }
 
+    /// The channels of the endpoints in the present configuration, by name.
+    #[doc(hidden)]
+    pub fn channels(&self) -> std::collections::BTreeMap<String, bellwether_config::endpoint::Channel> {
+        self.state().settings.borrow().channels.clone()
+    }
+
     /// The heartbeat URL in the present configuration.
     #[doc(hidden)]
     pub fn heartbeat_url(&self) -> Option<bellwether_config::endpoint::Url> {

@@ -134,7 +134,7 @@ pub enum AddressError {
     #[error("{0} is not in the `endpoint_networks` of this node's configuration")]
     NotAllowed(IpAddr),
     /// The connection would cross the internet in clear text.
-    #[error("{0} is a public address, to which nothing is sent without TLS; use https")]
+    #[error("{0} is a public address, to which nothing is sent without TLS; use https, or smtp for mail")]
     NotEncrypted(IpAddr),
 }
 

@@ -19,23 +19,22 @@ impl Endpoint {
     /// [`EndpointError`]; its message never quotes a secret.
     pub fn from_fields(existing: Option<&Self>, fields: Map<String, Value>) -> Result<Self, EndpointError> {
         let has_secrets = fields.contains_key("secrets");
-        let mut all = existing.map(Self::to_fields).unwrap_or_default();
-        for (name, value) in fields {
-            match value {
-                Value::Null => drop(all.remove(&name)),
-                value => drop(all.insert(name, value)),
-            }
-        }
-        let endpoint = Self::parse(all)?;
+        let endpoint = Self::parse(merged(existing.map(Self::to_fields), fields))?;
         endpoint.check()?;
-        // Otherwise a client that does not know a token could have it sent to its own server. A change of the kind
-        // counts as well: while the endpoint was a webhook, which is not sent the secret, its URL could be changed
-        // freely.
-        let is_moved =
-            existing.is_some_and(|existing| existing.kind != endpoint.kind || existing.target() != endpoint.target());
-        match is_moved && !has_secrets && endpoint.kind.is_on_call() && !endpoint.secrets.is_empty() {
+        if !has_secrets
+            && existing.is_some_and(|existing| existing.kind != endpoint.kind || existing.target() != endpoint.target())
+        {
+            endpoint.check_move()?;
+        }
+        Ok(endpoint)
+    }
+
+    /// Checks an endpoint that keeps its secrets with another URL or kind. A client that does not know a token must not have it
+    /// sent to its own server. The kind counts since the URL of a webhook, which is not sent the secret, can be changed freely.
+    pub(super) fn check_move(&self) -> Result<(), EndpointError> {
+        match self.kind.is_on_call() && !self.secrets.is_empty() {
             true => Err(EndpointError::SecretsForUrl),
-            false => Ok(endpoint),
+            false => Ok(()),
         }
     }
 
@@ -55,7 +54,7 @@ impl Endpoint {
     }
 
     /// The fields as [`parse`](Self::parse) takes them.
-    fn to_fields(&self) -> Map<String, Value> {
+    pub(super) fn to_fields(&self) -> Map<String, Value> {
         let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else {
             return Map::new();
         };
@@ -87,6 +86,14 @@ impl Endpoint {
         }
         Ok(self)
     }
+}
+
+/// The `existing` fields with these changes. Null removes a field.
+pub(super) fn merged(existing: Option<Map<String, Value>>, changes: Map<String, Value>) -> Map<String, Value> {
+    let mut all = existing.unwrap_or_default();
+    all.extend(changes);
+    all.retain(|_, value| !value.is_null());
+    all
 }
 
 /// Checks the fields that may be secret. The JSON parser would quote their values in its errors.

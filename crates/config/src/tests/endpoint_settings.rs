@@ -93,3 +93,23 @@ fn a_route_is_read_shown_reloaded_and_checked() {
         assert!(refused.contains(expected), "{refused}");
     }
 }
+
+#[test]
+fn the_recipients_of_channels_are_read_shown_and_reloaded() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = format!(
+        "[[endpoints]]\nname = 'mail'\nkind = 'email'\nurl = 'smtp://m.test'\nfrom = 'a@b.test'\nto = ['c@b.test']\n\
+         secret_file = '{0}/mail'\n[[endpoints]]\nname = 'bot'\nkind = 'telegram'\nto = -100\nsecret_file = '{0}/bot'",
+        folder.path().display()
+    );
+    write(folder.path(), "mail", "like a://url\n");
+    write(folder.path(), "bot", "12:abc\n");
+    let config = Config::resolve(Layer::default().over(file(&text).unwrap())).unwrap();
+    assert_eq!(config.read_endpoints().unwrap().len(), 2);
+    let shown = resolve(&config.to_toml()).unwrap().integration.channels;
+    assert_eq!([&shown["mail"].to[..], &shown["bot"].to].concat(), ["c@b.test", "-100"]);
+    assert_eq!(
+        resolve(&text.replace("c@", "d@")).unwrap().changes(&config).live,
+        ["endpoints"]
+    );
+}

@@ -124,6 +124,18 @@ impl Connector {
         }
     }
 
+    /// Connects directly, and starts neither TLS nor HTTP.
+    pub(super) async fn connect_socket(&self) -> Result<(Connection, SocketAddr), PostError> {
+        let open = |address| async move {
+            let connected = self.transport.network.connect(address).await;
+            Ok((
+                connected.map_err(|source| PostError::Unreachable { address, source })?,
+                address,
+            ))
+        };
+        first_of(&self.allowed(&self.resolve(&self.url).await?)?, open).await
+    }
+
     async fn resolve(&self, url: &Url) -> Result<Vec<SocketAddr>, PostError> {
         let (host, port) = (url.host(), url.port());
         if let Ok(address) = host.parse() {
@@ -169,15 +181,7 @@ impl Connector {
 
     /// Tries the addresses of the endpoint, or those of a proxy with the target that the proxy is given.
     async fn open_first(&self, addresses: &[SocketAddr], via: Option<(&Proxy, &str)>) -> Result<Connected, PostError> {
-        let mut last = PostError::NoAddress;
-        for &address in addresses.iter().take(MAX_ADDRESSES) {
-            match timeout(CONNECT_TIMEOUT, self.open(address, via)).await {
-                Ok(Ok(connected)) => return Ok(connected),
-                Ok(Err(err)) => last = err,
-                Err(_) => last = PostError::Silent { address },
-            }
-        }
-        Err(last)
+        first_of(addresses, |address| self.open(address, via)).await
     }
 
     async fn open(&self, address: SocketAddr, mut via: Option<(&Proxy, &str)>) -> Result<Connected, PostError> {
@@ -210,6 +214,22 @@ impl Connector {
             DialError::Http(source) => PostError::Lost { source },
         })
     }
+}
+
+/// The first connection that `open` makes in time.
+async fn first_of<T, F>(addresses: &[SocketAddr], open: impl Fn(SocketAddr) -> F) -> Result<T, PostError>
+where
+    F: Future<Output = Result<T, PostError>>,
+{
+    let mut last = PostError::NoAddress;
+    for &address in addresses.iter().take(MAX_ADDRESSES) {
+        match timeout(CONNECT_TIMEOUT, open(address)).await {
+            Ok(Ok(connected)) => return Ok(connected),
+            Ok(Err(err)) => last = err,
+            Err(_) => last = PostError::Silent { address },
+        }
+    }
+    Err(last)
 }
 
 /// To a proxy on another host, a loopback address means that other host.

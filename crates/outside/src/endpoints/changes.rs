@@ -54,7 +54,7 @@ impl Endpoints {
         }
         let endpoint = &routed.endpoint;
         // A name is checked when it is resolved.
-        let target = endpoint.target();
+        let target = routed.target();
         if let Some((url, address)) = target.as_ref().and_then(|url| Some((url, url.host().parse().ok()?))) {
             address::check(address, url.is_tls(), &Reach::Only(networks))?;
         }

@@ -7,7 +7,6 @@ use bellwether::work::{GroupFigures, GroupName};
 use tokio::task::JoinSet;
 
 use super::{ChangeError, Endpoints};
-use crate::rules::endpoint::Routed;
 use crate::rules::health::Switch;
 use crate::rules::{EndpointName, endpoint_of};
 use crate::view::EndpointView;
@@ -42,14 +41,10 @@ impl Endpoints {
         let inner = &self.inner;
         let groups = names.iter().flat_map(|name| webhook::groups_of(&inner.node, name));
         let mut metrics = metrics(&inner.node, groups.collect()).await;
-        let (settings, defined, mut servers) = (inner.settings(), inner.defined(), inner.shared.servers());
+        let (configured, defined, mut servers) = (inner.configured(), inner.defined(), inner.shared.servers());
         let mut earlier = inner.shared.earlier_servers();
         let view = |name: EndpointName| {
-            let configured = settings.endpoints.get(&name).map(|endpoint| Routed {
-                endpoint: endpoint.clone(),
-                route: inner.configured_route(&name),
-            });
-            let (endpoint, defined_in) = match (configured.as_ref(), defined.get(&name)) {
+            let (endpoint, defined_in) = match (configured.get(&name), defined.get(&name)) {
                 (None, Some(endpoint)) => (Some(endpoint), "api"),
                 (endpoint, _) => (endpoint, "file"),
             };

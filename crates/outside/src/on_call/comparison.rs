@@ -53,8 +53,8 @@ impl Comparison {
             .mesh()
             .is_none_or(|mesh| mesh.has_joined() || mesh.is_first_to_start());
         let rule = Rule {
-            severity: sending.endpoint.severity,
-            level: sending.endpoint.alert_level(),
+            severity: sending.routed.endpoint.severity,
+            level: sending.routed.endpoint.alert_level(),
             is_complete: !sending.node.is_signed() || (has_joined && sending.node.uptime() >= COMPLETE_AFTER),
         };
         let paging = alerts.paging();
@@ -81,8 +81,8 @@ impl Comparison {
         self.recall(sending, is_meant);
         let recipient = Recipient {
             rule,
-            is_per_host: sending.endpoint.kind == Kind::Alertmanager,
-            verdict: &|alert, node| paging.verdict(alert, node, &sending.route),
+            is_per_host: sending.routed.endpoint.kind == Kind::Alertmanager,
+            verdict: &|alert, node| paging.verdict(alert, node, &sending.routed.route),
             tags: &|alert, node| paging.tags(alert, node),
             lost: &|| alerts.with_prefix(NODE_FAILURE),
         };

@@ -67,7 +67,7 @@ impl Holding {
             };
             if kind.is_some() && is_last() {
                 for (key, severity, cause) in of_nodes.iter() {
-                    if cause.as_ref() == Some(&old.key) && *severity >= sending.endpoint.severity {
+                    if cause.as_ref() == Some(&old.key) && *severity >= sending.routed.endpoint.severity {
                         end.consequences.insert(key.clone());
                         waits |= due_for < CONSEQUENCES_WITHIN;
                     }

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use crate::keys;
+use crate::rules::endpoint::ChannelKind;
 use crate::rules::incident::Notice;
 use crate::rules::told::{self, Notification, SILENCED};
 use crate::sending::Sending;
@@ -63,7 +64,11 @@ pub(super) fn forget_unlisted(sending: &Sending) {
 fn publish(sending: &Sending, alert_id: &str, key: &str, notification: &Notification) {
     let mut payload = json!(notification);
     (payload["alert_id"], payload["alert_key"]) = (alert_id.into(), key.into());
-    payload["delivery_method"] = json!(DeliveryMethod::Webhook);
+    payload["delivery_method"] = json!(match sending.routed.channel_kind() {
+        Some(ChannelKind::Email) => DeliveryMethod::Email,
+        Some(ChannelKind::Ntfy) => DeliveryMethod::Push,
+        _ => DeliveryMethod::Webhook,
+    });
     payload["message"] = notification.words(key).into();
     if let Err(err) = sending.node.publish_payload(NotificationStatus::TYPE, payload, None) {
         tracing::debug!(%err, endpoint = %sending.name, "cannot publish the status of a notification");

@@ -78,8 +78,9 @@ impl Overdue {
 /// The ids of the incidents that these notices open.
 fn pages<'a>(sending: &Sending, notices: &'a [Notice]) -> Vec<&'a str> {
     let own_key = own_key(sending);
-    let triggers = notices.iter().filter(|notice| notice.event == Event::Trigger);
-    let new = triggers.filter(|notice| !notice.incident.is_updated() && notice.incident.key != own_key);
+    let new = notices
+        .iter()
+        .filter(|notice| notice.is_page() && notice.incident.key != own_key);
     new.map(|notice| notice.incident.id.as_str()).collect()
 }
 
@@ -103,7 +104,7 @@ fn probe(sending: &Sending) -> Notice {
         id: format!("missed_{}", sending.name),
         of_alert: None,
         key: own_key(sending),
-        severity: sending.endpoint.severity,
+        severity: sending.routed.endpoint.severity,
         title: format!("A page could not be sent to {}", sending.name),
         source: "bellwether".to_owned(),
         node: sending.node.id().to_string(),

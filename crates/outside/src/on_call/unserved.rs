@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::endpoints::Inner;
 use crate::keys;
 use crate::rules::EndpointName;
+use crate::rules::endpoint::Routed;
 use crate::rules::health::Health;
 use crate::rules::incident::Incident;
 use crate::rules::waiting::OVERDUE_AFTER;
@@ -49,7 +50,7 @@ impl Unserved {
             expect(
                 inner,
                 name,
-                assignment,
+                &assignment.routed,
                 servers.get(name).map(Vec::as_slice).unwrap_or_default(),
             );
         }
@@ -92,7 +93,7 @@ impl Unserved {
 }
 
 /// Keeps the records of an endpoint that this node has.
-fn expect(inner: &Inner, name: &EndpointName, Assignment { endpoint, route, .. }: &Assignment, servers: &[NodeId]) {
+fn expect(inner: &Inner, name: &EndpointName, Routed { endpoint, route, .. }: &Routed, servers: &[NodeId]) {
     let (shared, node) = (&inner.shared, inner.node.id().clone());
     if !endpoint.kind.is_on_call() || inner.stop_on_call.is_cancelled() {
         return;

@@ -1,13 +1,14 @@
 //! The next requests to an on-call service: new notices, notices that have failed before, and repetitions.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use bellwether_config::endpoint::Kind;
+use bellwether_config::endpoint::{Endpoint, Kind, Routed};
 
 use crate::rules::incident::{Event, Incident, Notice};
-use crate::rules::notice::{REPEATED_EVERY, batch_size};
-use crate::rules::pace::Next;
+use crate::rules::notice::{REPEATED_EVERY, Rate};
+use crate::rules::pace::{Next, Outcome};
 
 /// Pause before a notice that was refused on every try is sent again. It is still due, and there is no other report of
 /// the problem.
@@ -17,6 +18,9 @@ const AFTER_GIVING_UP: Duration = Duration::from_hours(24);
 #[derive(Debug)]
 pub struct Agenda {
     kind: Kind,
+    rate: Rate,
+    /// For a service that gets text: whether its last answer was a success, or has only asked for a pause.
+    is_working: bool,
     /// Failed notices, by the id of the incident. Only of notices that are still due.
     failed: HashMap<String, Failed>,
     /// For Alertmanager: when it last accepted something about each incident that it knows.
@@ -28,13 +32,21 @@ struct Failed {
     event: Event,
     tries: u32,
     next_at: Duration,
+    /// Whether the service has called its last request invalid.
+    is_invalid: bool,
 }
 
 impl Agenda {
     /// Creates the agenda of a service of this kind.
     pub fn new(kind: Kind) -> Self {
+        Self::of(&Endpoint::new(kind).into())
+    }
+
+    pub(crate) fn of(routed: &Routed) -> Self {
         Self {
-            kind,
+            kind: routed.endpoint.kind,
+            rate: Rate::of(routed),
+            is_working: false,
             failed: HashMap::new(),
             sent_at: HashMap::new(),
         }
@@ -58,24 +70,51 @@ impl Agenda {
             let failed = self.failed.get(&notice.incident.id);
             failed.is_none_or(|failed| failed.next_at <= now)
         });
+        if self.kind == Kind::Slack {
+            due.sort_by_key(|notice| (notice.event != Event::Trigger, Reverse(notice.incident.severity)));
+        }
         // Notices that fail again and again take turns after all others, since they may be what makes the service fail.
         due.sort_by_cached_key(|notice| {
-            let failed = self.failed.get(&notice.incident.id);
-            failed.filter(|failed| failed.tries > 1).map(|failed| failed.next_at)
+            self.suspected(notice)
+                .filter(|failed| failed.tries > 1)
+                .map(|failed| failed.next_at)
         });
         let Some(first) = due.first() else {
             return (due, 0);
         };
-        match self.failed.get(&first.incident.id) {
-            // Alone: one invalid alert makes Alertmanager refuse the whole request.
-            Some(failed) => {
-                due.truncate(1);
-                (due, failed.tries.saturating_add(1))
-            }
-            None => {
-                due.retain(|notice| !self.failed.contains_key(&notice.incident.id));
-                due.truncate(batch_size(self.kind));
-                (due, 1)
+        let tries = self
+            .failed
+            .get(&first.incident.id)
+            .map_or(1, |failed| failed.tries.saturating_add(1));
+        if self.suspected(first).is_some() || due.len() < self.rate.shares_from {
+            due.truncate(1);
+        } else {
+            due.retain(|notice| self.suspected(notice).is_none());
+            due.truncate(self.rate.notices);
+        }
+        (due, tries)
+    }
+
+    /// The failure of a notice that has to be sent alone, since it may be why a whole request was refused.
+    fn suspected(&self, notice: &Notice) -> Option<&Failed> {
+        self.failed
+            .get(&notice.incident.id)
+            .filter(|failed| failed.is_invalid || !self.is_working)
+    }
+
+    /// Records a result with its cause. Text that has only waited for the service, or for its rate limit, shares a message again.
+    pub(crate) fn on_outcome(&mut self, notices: &[Notice], outcome: Outcome, next: Next, now: Duration) {
+        let gets_text = self.kind == Kind::Slack;
+        let is_limited = gets_text && matches!(outcome, Outcome::Answered { status: 429, .. });
+        self.is_working = is_limited || (gets_text && next == Next::Done);
+        // The whole service pauses then, so no less severe notice gets ahead.
+        if is_limited {
+            return;
+        }
+        self.on_result(notices, next, now);
+        for notice in notices {
+            if let Some(failed) = self.failed.get_mut(&notice.incident.id) {
+                failed.is_invalid = outcome.is_invalid();
             }
         }
     }
@@ -101,6 +140,7 @@ impl Agenda {
                 event: *event,
                 tries: tries.saturating_add(1),
                 next_at: now.saturating_add(pause),
+                is_invalid: false,
             };
             self.failed.insert(incident.id.clone(), failed);
         }
@@ -191,6 +231,24 @@ mod tests {
             let (sent, _) = agenda.next(due, &[], SECOND);
             assert_eq!(ids(&sent), [alone]);
             agenda.on_result(&sent, Next::Done, SECOND);
+        }
+    }
+
+    #[test]
+    fn text_shares_a_message_again_once_the_service_works_unless_it_was_called_invalid() {
+        let answered = |status| Outcome::Answered {
+            status,
+            retry_after: None,
+        };
+        for (status, expected) in [(429, [4, 0]), (503, [1, 3]), (400, [1, 1])] {
+            let (mut agenda, mut due) = (Agenda::new(Kind::Slack), triggers(&["1", "2", "3", "4"]));
+            agenda.on_outcome(&due, answered(status), Next::Retry(SECOND), Duration::ZERO);
+            for count in expected {
+                let (sent, _) = agenda.next(due.clone(), &[], SECOND);
+                assert_eq!(sent.len(), count, "{status}");
+                agenda.on_outcome(&sent, answered(200), Next::Done, SECOND);
+                due.retain(|notice| !sent.contains(notice));
+            }
         }
     }
 

@@ -15,7 +15,7 @@
 //! | over, except at such nodes | any | resolve |
 //! | acknowledged | triggered | acknowledge |
 //! | over | any | resolve |
-//! | no longer listed | any | resolve; PagerDuty and Slack are sent that only once the end of the alert is known |
+//! | no longer listed | any | resolve; all but Alertmanager are sent that only once the end of the alert is known |
 //! | more severe than before, or raised again after an acknowledgement | any | trigger with a new id, and resolve |
 
 mod difference;
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub(crate) use self::difference::{Difference, Recipient};
-pub(crate) use self::spread::is_about_lost_nodes;
+pub(crate) use self::spread::{Thread, is_about_lost_nodes};
 
 /// Maximum number of unacknowledged incidents of one endpoint whose alerts are listed. Further alerts wait.
 pub const MAX_INCIDENTS: usize = 1_000;
@@ -83,6 +83,11 @@ pub struct Notice {
 impl Notice {
     pub(crate) fn new(event: Event, incident: Incident) -> Self {
         Self { event, incident }
+    }
+
+    /// Whether it opens its incident.
+    pub(crate) fn is_page(&self) -> bool {
+        self.event == Event::Trigger && !self.incident.is_updated()
     }
 
     /// The word for the notice in a [`Notification`](crate::Notification).

@@ -1,33 +1,156 @@
-//! The bodies of requests to on-call services.
+//! The requests to on-call services, and what their answers mean.
 
 mod alertmanager;
 mod chat;
+mod mail;
+mod page;
 
 use std::time::Duration;
 
+use bellwether::catalogue::alert::is_one_for_all_nodes;
 use bellwether_message::Timestamp;
 use bellwether_text::shortened;
 use serde_json::{Map, Value, json};
 
 use bellwether_config::endpoint::Secret;
-use bellwether_config::endpoint::{Endpoint, Kind, Url};
+use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
 
 pub(crate) use self::alertmanager::add_labels;
-use crate::rules::incident::{Event, Notice};
+use self::chat::{Row, SLACK};
+use crate::rules::incident::{Event, Incident, Notice};
+use crate::rules::pace::Outcome;
 use crate::rules::received::name_in;
 
 /// How often Alertmanager is sent an alert that is not over.
 pub const REPEATED_EVERY: Duration = Duration::from_mins(1);
+/// First part of the key of the incident that tests an endpoint. It has no alert.
+pub(crate) const TEST_KEY: &str = "endpoint_test:";
 /// Fields in the context of an alert of Prometheus.
 const ANNOTATIONS: &str = "annotations";
 const GENERATOR_URL: &str = "generator_url";
 /// Longest summary that PagerDuty takes, in characters.
 const SUMMARY_CHARS: usize = 1024;
 
+/// How much a service is sent at most.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rate {
+    /// Notices in one request.
+    pub(crate) notices: usize,
+    /// While fewer notices wait, each has its own request.
+    pub(crate) shares_from: usize,
+    /// Pause after a request.
+    pub(crate) interval: Duration,
+}
+
+impl Rate {
+    const fn new(notices: usize, interval_ms: u64) -> Self {
+        Self {
+            notices,
+            shares_from: 2,
+            interval: Duration::from_millis(interval_ms),
+        }
+    }
+
+    pub(crate) fn of(routed: &Routed) -> Self {
+        match Row::of(routed) {
+            Some(row) => row.rate,
+            None if is_mail(routed) => mail::RATE,
+            None => Self::new(batch_size(routed.endpoint.kind), 0),
+        }
+    }
+}
+
+/// What is sent to a service. A mail has its headers in the body.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Request {
+    /// The request with notices that were [prepared](prepare) with the same `id`. `None` if the endpoint is invalid.
+    pub(crate) fn of(routed: &Routed, cluster: &str, notices: &[Notice], id: u128, now: Timestamp) -> Option<Self> {
+        let json = || Self::json(&body(&routed.endpoint, cluster, notices, now));
+        Some(match (Row::of(routed), &routed.channel) {
+            (Some(row), _) => row.request(routed, notices),
+            (None, Some(channel)) => Self {
+                headers: Vec::new(),
+                body: mail::message(channel, notices, id, now)?,
+            },
+            (None, None) if routed.endpoint.kind == Kind::Alertmanager => json().with_token(&routed.endpoint),
+            (None, None) => json(),
+        })
+    }
+
+    fn json(body: &Value) -> Self {
+        Self {
+            headers: vec![("content-type", "application/json".to_owned())],
+            body: body.to_string().into(),
+        }
+    }
+
+    fn with_token(mut self, endpoint: &Endpoint) -> Self {
+        let token = endpoint.secrets.first();
+        self.headers
+            .extend(token.map(|token| ("authorization", format!("Bearer {}", token.expose()))));
+        self
+    }
+}
+
+/// Adds to the notices of one request what a text for people needs. `id` is random, and `known` are the incidents at the service.
+pub(crate) fn prepare(routed: &Routed, notices: &mut [Notice], known: &[Incident], id: u128) {
+    if routed.endpoint.kind != Kind::Slack {
+        return;
+    }
+    if is_mail(routed) {
+        mail::begin_threads(notices, id);
+    }
+    let mut ends = Vec::from_iter(notices.iter_mut().filter(|notice| notice.event == Event::Resolve));
+    let staying = Vec::from_iter(
+        known
+            .iter()
+            .filter(|one| ends.iter().all(|end| end.incident.id != one.id)),
+    );
+    for Notice { incident, .. } in &mut ends {
+        let goes_on = |other: &&Incident| {
+            other.key == incident.key
+                && other.raised_at >= incident.raised_at
+                && (other.node == incident.node || is_one_for_all_nodes(&other.key))
+        };
+        let is_replaced = staying.iter().any(goes_on);
+        incident.set_replaced(is_replaced);
+    }
+}
+
+/// What an answer means, in the statuses that [`Pace`](crate::rules::pace::Pace) knows.
+pub(crate) fn outcome(routed: &Routed, status: u16, retry_after: Option<Duration>, body: &str) -> Outcome {
+    /// Is tried again within seconds, also by other nodes.
+    const PASSING: u16 = 408;
+    /// Is tried by each node, and then less often: services lock clients out that repeat a wrong password.
+    const INVALID: u16 = 400;
+
+    let row = Row::of(routed);
+    let status = match status {
+        400..500 if is_mail(routed) => PASSING,
+        500.. if is_mail(routed) => INVALID,
+        _ if row.is_some_and(|row| row.wrong_token.contains(&status)) => INVALID,
+        _ => status,
+    };
+    Outcome::Answered {
+        status,
+        retry_after: row.and_then(|row| row.wait(body)).or(retry_after),
+    }
+}
+
+fn is_mail(routed: &Routed) -> bool {
+    routed.channel_kind() == Some(ChannelKind::Email)
+}
+
 /// Number of notices that one request can have.
 pub fn batch_size(kind: Kind) -> usize {
     match kind {
         Kind::Alertmanager => 256,
+        Kind::Slack => SLACK.rate.notices,
         _ => 1,
     }
 }
@@ -35,7 +158,7 @@ pub fn batch_size(kind: Kind) -> usize {
 /// Shortest time between two requests: Slack accepts about one in a second.
 pub fn interval(kind: Kind) -> Duration {
     match kind {
-        Kind::Slack => Duration::from_millis(1100),
+        Kind::Slack => SLACK.rate.interval,
         _ => Duration::ZERO,
     }
 }
@@ -48,7 +171,7 @@ pub fn body(endpoint: &Endpoint, cluster: &str, notices: &[Notice], now: Timesta
             .map(|notice| alertmanager::alert(notice, cluster, now))
             .collect(),
         (Kind::PagerDuty, [notice, ..]) => pagerduty(notice, cluster, endpoint.secrets.first()),
-        (_, notices) => chat::message(endpoint, notices),
+        (_, notices) => chat::slack(&Row::of(&endpoint.clone().into()).unwrap_or(&SLACK).text(notices)),
     }
 }
 
@@ -118,9 +241,8 @@ mod tests {
     use bellwether_message::Severity;
 
     use super::*;
-    use crate::rules::incident::Incident;
 
-    fn notice(event: Event) -> Notice {
+    pub(super) fn notice(event: Event) -> Notice {
         let incident = Incident {
             id: "9f86".to_owned(),
             of_alert: None,
@@ -159,6 +281,26 @@ mod tests {
     }
 
     #[test]
+    fn a_refused_mail_has_not_arrived_and_a_wrong_secret_is_no_passing_failure() {
+        let mail = json!({"kind": "email", "url": "smtp://m.test", "from": "a@b.test", "to": "c@b.test"});
+        let discord = json!({"kind": "discord", "url": "https://d.test"});
+        for (fields, status, is_invalid) in [
+            (&mail, 451, false),
+            (&mail, 422, false),
+            (&mail, 535, true),
+            (&discord, 404, true),
+        ] {
+            let routed = serde_json::from_value(fields.clone()).unwrap();
+            let outcome = outcome(&routed, status, None, "");
+            assert_eq!(
+                (outcome.is_refusal(), outcome.is_invalid()),
+                (true, is_invalid),
+                "{status}"
+            );
+        }
+    }
+
+    #[test]
     fn text_stays_text_in_a_chat() {
         let endpoint = Endpoint::new(Kind::Slack);
         let body = body(&endpoint, "lab", &[notice(Event::Trigger)], Timestamp::from_millis(0));
@@ -174,7 +316,7 @@ mod tests {
         );
         let mut chosen = notice(Event::Trigger);
         chosen.incident.id = "9f86; reboot".to_owned();
-        let text = chat::text(&chosen);
+        let text = SLACK.text(&[chosen]);
         assert!(text.contains("full") && !text.contains("reboot"), "{text}");
     }
 
@@ -217,7 +359,10 @@ mod tests {
                 std::slice::from_ref(&notice),
                 Timestamp::from_millis(0),
             );
-            assert_eq!(body["text"], format!("🟢 {expected}\nThe problem is over."));
+            assert_eq!(
+                body["text"].as_str().unwrap().lines().next().unwrap(),
+                format!("🟢 OVER (was: {expected})")
+            );
             assert_eq!((&body["mrkdwn"], &body["parse"]), (&json!(false), &json!("none")));
         }
     }

@@ -27,7 +27,7 @@ pub struct Notification {
     pub nodes: BTreeSet<String>,
     /// Number of requests so far, by all nodes.
     pub attempts: u64,
-    /// Why the last request has failed.
+    /// Why the last request has failed, or which recipients of a mail were refused.
     pub error_reason: Option<String>,
     /// When the notice got this status.
     pub timestamp: Timestamp,

@@ -1,6 +1,6 @@
 //! Which hosts an incident names, and its update when a failure spreads or shrinks.
 //!
-//! [`Incident`] cannot get further fields, so two reserved fields of its context hold that state.
+//! [`Incident`] cannot get further fields, so reserved fields of its context hold that state, and what else its later notices need.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ use bellwether::alerts::{AffectedNode, AlertState, AlertView, Verdict, named};
 use bellwether::catalogue::alert::{PAGED_AS, is_one_for_all_nodes};
 use bellwether_problems::Kind;
 use bellwether_text::shortened;
-use serde_json::{Map, Value};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
 use super::{Incident, MAX_TEXT_BYTES, Recipient};
 
@@ -16,8 +17,44 @@ use super::{Incident, MAX_TEXT_BYTES, Recipient};
 const FAILING: &str = "$bw:failing";
 /// Present from the first update on.
 const UPDATED: &str = "$bw:updated";
+/// The [`Thread`] of an incident that was sent by mail.
+const THREAD: &str = "$bw:thread";
+/// Present in the end of an incident whose problem goes on in another incident.
+const REPLACED: &str = "$bw:replaced";
+
+/// The mail that has opened an incident.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Thread {
+    /// Its `Message-ID`, without the domain.
+    pub(crate) id: String,
+    /// Its subject, unless it was about several incidents.
+    pub(crate) subject: Option<String>,
+}
 
 impl Incident {
+    pub(crate) fn set_thread(&mut self, thread: &Thread) {
+        self.context.insert(THREAD.to_owned(), json!(thread));
+    }
+
+    pub(crate) fn thread(&self) -> Option<Thread> {
+        Thread::deserialize(self.context.get(THREAD)?).ok()
+    }
+
+    pub(crate) fn set_replaced(&mut self, is_replaced: bool) {
+        self.context.remove(REPLACED);
+        self.context
+            .extend(is_replaced.then(|| (REPLACED.to_owned(), true.into())));
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.context.contains_key(REPLACED)
+    }
+
+    /// False if the title may have lost its end.
+    pub(crate) fn has_whole_title(&self) -> bool {
+        self.title.len() + char::MAX.len_utf8() <= MAX_TEXT_BYTES
+    }
+
     pub(crate) fn failing_nodes(&self) -> Vec<&str> {
         match self.context.get(FAILING) {
             Some(Value::Array(nodes)) => nodes.iter().filter_map(Value::as_str).collect(),
@@ -166,7 +203,7 @@ fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    [FAILING, UPDATED].contains(&name)
+    [FAILING, UPDATED, THREAD, REPLACED].contains(&name)
 }
 
 fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {

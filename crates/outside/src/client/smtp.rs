@@ -1,0 +1,180 @@
+//! Hands one mail to a server, over a connection of its own to an address that has passed the checks. No proxy is used.
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use std::{fmt, io};
+
+use bellwether_lock::Mutex;
+use bytes::Bytes;
+use lettre::Address;
+use lettre::transport::smtp::Error;
+use lettre::transport::smtp::authentication::{Credentials, Mechanism};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream, TlsParameters};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::ClientId;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::timeout;
+
+use super::connecting::Connector;
+use super::{Answer, PostError, REQUEST_TIMEOUT};
+use crate::network::Connection;
+use crate::rules::Secret;
+use crate::rules::endpoint::{Channel, MailSecurity};
+
+/// Longest wait for the answer to `QUIT`. The server has the mail before.
+const QUIT_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Mailer {
+    security: MailSecurity,
+    user: String,
+    password: Option<Secret>,
+    from: Address,
+    to: Vec<Address>,
+}
+
+impl Mailer {
+    /// `None` if the server or an address is missing or invalid, which the check of the endpoint prevents.
+    pub(super) fn new(channel: &Channel, password: Option<&Secret>) -> Option<Self> {
+        let (server, from) = (channel.server.as_ref()?, channel.from.as_ref()?);
+        Some(Self {
+            security: server.security,
+            user: server.user.as_ref().unwrap_or(from).clone(),
+            password: password.filter(|_| server.security != MailSecurity::Plain).cloned(),
+            from: from.parse().ok()?,
+            to: channel.to.iter().map(|to| to.parse().ok()).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Sends the mail that `message` makes once there is a connection. The status of the answer is a reply code of SMTP.
+    pub(super) async fn send(
+        &self,
+        connector: &Connector,
+        message: impl FnOnce() -> Result<Bytes, PostError>,
+    ) -> Result<Answer, PostError> {
+        let sending = async {
+            let mut smtp = self.connect(connector).await?;
+            let message = message()?;
+            let answer = self.transfer(&mut smtp, &message).await;
+            Ok::<_, PostError>((smtp, answer))
+        };
+        // lettre has no time limit for a connection that is open.
+        let (mut smtp, answer) = timeout(REQUEST_TIMEOUT, sending)
+            .await
+            .map_err(|_| PostError::TimedOut)??;
+        let _ = timeout(QUIT_WITHIN, smtp.abort()).await;
+        answer.or_else(|err| match err.status() {
+            Some(code) => Ok(Answer {
+                status: code.into(),
+                text: err.to_string(),
+                ..Answer::default()
+            }),
+            None => Err(err.into()),
+        })
+    }
+
+    /// Opens a session, with TLS unless the server is a plain relay.
+    pub(super) async fn connect(&self, connector: &Connector) -> Result<AsyncSmtpConnection, PostError> {
+        let (host, (mut stream, address)) = (connector.url.host(), connector.connect_socket().await?);
+        let no_tls = |source| PostError::Tls {
+            host: host.to_owned(),
+            source,
+        };
+        if self.security == MailSecurity::Tls {
+            stream = Box::new(connector.transport.tls.secure(host, stream).await.map_err(no_tls)?);
+        }
+        // Servers refuse `localhost`, and their own name.
+        let name = ClientId::Domain(format!("bellwether.{}", self.from.domain()));
+        let socket = Box::new(Socket {
+            stream: Mutex::new(stream),
+            address,
+        });
+        let mut smtp = AsyncSmtpConnection::connect_with_transport(socket, &name).await?;
+        if self.security == MailSecurity::StartTls {
+            if !smtp.can_starttls() {
+                return Err(no_tls(io::Error::other(
+                    "it offers no STARTTLS; a relay without TLS is written smtp+plain://",
+                )));
+            }
+            // That reads the authorities of the system from the disk.
+            let domain = host.to_owned();
+            let parameters = tokio::task::spawn_blocking(|| TlsParameters::new(domain))
+                .await
+                .map_err(|err| no_tls(err.into()))??;
+            smtp.starttls(parameters, &name)
+                .await
+                .map_err(|err| no_tls(io::Error::other(err)))?;
+        }
+        Ok(smtp)
+    }
+
+    async fn transfer(&self, smtp: &mut AsyncSmtpConnection, message: &[u8]) -> Result<Answer, Error> {
+        if let Some(password) = &self.password {
+            let login = Credentials::new(self.user.clone(), password.expose().to_owned());
+            smtp.auth(&[Mechanism::Plain, Mechanism::Login], &login).await?;
+        }
+        smtp.command(Mail::new(Some(self.from.clone()), Vec::new())).await?;
+        // The mailbox of somebody who has left must not keep the page from the others.
+        let mut refused = Vec::new();
+        for to in &self.to {
+            if let Err(err) = smtp.command(Rcpt::new(to.clone(), Vec::new())).await {
+                let words = format!("not to {to}: {err}");
+                refused.push((u16::from(err.status().ok_or(err)?), words));
+            }
+        }
+        let (codes, words): (Vec<u16>, Vec<String>) = refused.into_iter().unzip();
+        let (status, is_partial) = match codes.iter().min() {
+            Some(&mildest) if codes.len() == self.to.len() => (mildest, false),
+            refusal => {
+                smtp.command(Data).await?;
+                (smtp.message(message).await?.code().into(), refusal.is_some())
+            }
+        };
+        Ok(Answer {
+            status,
+            is_partial,
+            text: words.join("; "),
+            ..Answer::default()
+        })
+    }
+}
+
+/// A connection as lettre takes it. The mutex only makes it `Sync`.
+struct Socket {
+    stream: Mutex<Connection>,
+    address: SocketAddr,
+}
+
+impl AsyncTokioStream for Socket {
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.lock()).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.stream.lock()).poll_write(context, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.lock()).poll_flush(context)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.lock()).poll_shutdown(context)
+    }
+}
+
+impl fmt::Debug for Socket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Socket({})", self.address)
+    }
+}
