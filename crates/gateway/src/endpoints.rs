@@ -39,7 +39,8 @@ const NAME: &str = " {name} text<40> (billing) - name of the endpoint";
 list_routes! {
     /// The systems outside the mesh that are sent messages or alerts
     /// 200 Endpoint[] - all of them, by name
-    /// Endpoint = {name: text (billing), kind: 'webhook'|'pagerduty'|'slack'|'alertmanager'|null,
+    /// Endpoint = {name: text (billing),
+    ///   kind: 'webhook'|'pagerduty'|'slack'|'alertmanager'|'email'|'ntfy'|'telegram'|'discord'|'teams'|null,
     ///   defined_in: 'file'|'api', address: text (https://billing.example.com)|null, settings: object|null,
     ///   state: 'active'|'paused'|'disabled'|'unserved', until last_success failing_since oldest: time|null,
     ///   reason sender changed_by: text|null, nodes: text[], failures: {at: time, reason message: text, tries: count}[],
@@ -53,7 +54,8 @@ list_routes! {
     /// Define an endpoint on all nodes, or change some fields of one
     /// Fields that are left out keep their values, and null stands for the default. The node must have
     /// `endpoint_networks` in its configuration, and the client must be allowed to receive all that the endpoint gets.
-    /// body exactly {kind?: 'webhook'|'pagerduty'|'slack'|'alertmanager', url?: text|null,
+    /// body exactly {kind?: 'webhook'|'pagerduty'|'slack'|'alertmanager'|'email'|'ntfy'|'telegram'|'discord'|'teams',
+    ///   url? from?: text|null, to?: text[]|null,
     ///   secrets? patterns? services? tags?: text[]|null, body?: 'cloudevents'|'payload'|null, order_by?: text (level:2)|null,
     ///   max_requests?: 1..64|null, severity?: 'info'|'warning'|'error'|'critical'|null, level?: 1..3|null}
     /// 200 Endpoint - the endpoint as it is now

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bellwether::config::read_secret_lines;
 use bellwether_client::Path;
 use bellwether_message::{Severity, Timestamp};
-use bellwether_outside::rules::endpoint::Selection;
+use bellwether_outside::rules::endpoint::{MailServer, Selection, kind_names};
 use bellwether_outside::rules::{Endpoint, EndpointName, Kind, Secret, Url};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
@@ -93,13 +93,19 @@ struct Name {
 struct Set {
     #[command(flatten)]
     name: Name,
-    /// What it is: `webhook`, `pagerduty`, `slack` or `alertmanager`
+    /// What it is: `webhook`, `email`, `ntfy`, `telegram`, `discord`, `teams`, `slack`, `pagerduty` or `alertmanager`
     #[arg(long, value_parser = kind)]
-    kind: Option<Kind>,
-    /// Where requests are sent; if it is secret, put it into the file of `--secret-file`
-    #[arg(long, value_name = "URL")]
-    url: Option<Url>,
-    /// File with the secrets, one per line: `whsec_…` for a webhook, the integration key for PagerDuty
+    kind: Option<String>,
+    /// Where requests are sent, for mail `smtp://HOST`; if it is secret, put it into the file of `--secret-file`
+    #[arg(long, value_name = "URL", value_parser = target)]
+    url: Option<Target>,
+    /// Address from which mail is sent
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<String>,
+    /// Address that gets mail, repeatable; or the id of a chat of Telegram
+    #[arg(long, value_name = "RECIPIENT", value_delimiter = ',', allow_negative_numbers = true)]
+    to: Vec<String>,
+    /// File with the secrets, one per line: `whsec_…` for a webhook, otherwise a key, token or password
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// Messages that a webhook gets; repeatable
@@ -131,8 +137,25 @@ struct Set {
     reset_route: bool,
 }
 
-fn kind(text: &str) -> Result<Kind, String> {
-    Kind::from_name(text).ok_or_else(|| format!("write {}", Kind::ALL.map(Kind::name).join(", ")))
+/// The value of `--url`.
+#[derive(Debug, Clone)]
+enum Target {
+    Http(Url),
+    Mail(MailServer),
+}
+
+fn target(text: &str) -> anyhow::Result<Target> {
+    Ok(match text.trim().to_ascii_lowercase().starts_with("smtp") {
+        true => Target::Mail(text.parse()?),
+        false => Target::Http(text.parse()?),
+    })
+}
+
+fn kind(text: &str) -> Result<String, String> {
+    match kind_names().contains(&text) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("write {}", kind_names().join(", "))),
+    }
 }
 
 impl Set {
@@ -142,15 +165,25 @@ impl Set {
         let secrets = secrets.map_err(Failure::usage)?.unwrap_or_default();
         let lines = secrets.iter().map(|line| std::str::from_utf8(line).unwrap_or_default());
         let mut endpoint = Endpoint::new(Kind::Webhook);
-        endpoint.url.clone_from(&self.url);
-        // The URL may be one of the secrets.
-        let endpoint = endpoint.with_secrets(lines).map_err(Failure::usage)?;
+        if let Some(Target::Http(url)) = &self.url {
+            endpoint.url = Some(url.clone());
+        }
+        let url = if let Some(Target::Mail(server)) = &self.url {
+            endpoint.secrets.extend(lines.map(Secret::new));
+            Some(server.to_string())
+        } else {
+            // The URL may be one of the secrets.
+            endpoint = endpoint.with_secrets(lines).map_err(Failure::usage)?;
+            endpoint.url.take().map(String::from)
+        };
         let secrets: Vec<&str> = endpoint.secrets.iter().map(Secret::expose).collect();
         let patterns: Vec<String> = self.patterns.iter().map(Selection::to_string).collect();
         let route = |values: &[String]| (self.reset_route || !values.is_empty()).then(|| json!(values));
         let fields = given([
-            ("kind", self.kind.map(|kind| kind.name().into())),
-            ("url", endpoint.url.map(|url| String::from(url).into())),
+            ("kind", self.kind.clone().map(Value::from)),
+            ("url", url.map(Value::from)),
+            ("from", self.from.clone().map(Value::from)),
+            ("to", (!self.to.is_empty()).then(|| json!(self.to))),
             ("secrets", (!secrets.is_empty()).then(|| secrets.into())),
             ("patterns", (!patterns.is_empty()).then(|| patterns.into())),
             ("body", self.body.clone().map(Value::from)),
@@ -260,6 +293,10 @@ mod tests {
         assert_eq!(
             fields("--kind webhook --url https://a.example/x --pattern events/a --pattern alerts/* --body payload"),
             json!({"kind": "webhook", "url": "https://a.example/x", "patterns": ["events/a", "alerts/*"], "body": "payload"})
+        );
+        assert_eq!(
+            fields("--kind telegram --to -100"),
+            json!({"kind": "telegram", "to": ["-100"]})
         );
         assert_eq!(
             fields("--severity high --level 2"),
