@@ -8,6 +8,7 @@ mod network;
 mod verifier;
 
 mod changes;
+mod chats;
 mod on_call;
 mod pages;
 mod proxies;

@@ -20,6 +20,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::verifier::verify;
 
@@ -35,6 +36,7 @@ pub(crate) struct Received {
     pub(crate) body: Bytes,
     /// The status of the answer; 0 without one.
     pub(crate) status: u16,
+    pub(crate) at: Instant,
 }
 
 impl Received {
@@ -48,6 +50,8 @@ impl Received {
 pub(crate) enum Behaviour {
     /// Answers with this status and these headers.
     Answer(u16, Vec<(&'static str, &'static str)>),
+    /// Finds the status and the body for a request, given the earlier requests.
+    Judge(fn(&Received, &[Received]) -> (u16, String)),
     /// Accepts only requests that this secret has signed.
     Verify(&'static str),
     /// Accepts a request after this time.
@@ -113,12 +117,19 @@ impl TestNetwork {
                 .collect(),
             body: body.collect().await.map_err(io::Error::other)?.to_bytes(),
             status: 0,
+            at: Instant::now(),
         };
+        let mut text = "answered".to_owned();
         let behaviour = {
             let mut servers = self.servers.lock();
             let server = servers.get_mut(&address).unwrap();
             received.status = match &server.behaviour {
                 Behaviour::Answer(status, _) => *status,
+                Behaviour::Judge(judge) => {
+                    let (status, body) = judge(&received, &server.received);
+                    text = body;
+                    status
+                }
                 Behaviour::Verify(secret) if !verify(&received.headers, &received.body, secret) => 401,
                 Behaviour::Verify(_) | Behaviour::Slow(_) | Behaviour::CutOff => 200,
                 Behaviour::Close | Behaviour::Silence | Behaviour::Down => 0,
@@ -130,7 +141,7 @@ impl TestNetwork {
             server.behaviour.clone()
         };
         let body = AnswerBody {
-            rest: Some("answered".into()),
+            rest: Some(text.into()),
             is_cut_off: matches!(behaviour, Behaviour::CutOff),
             is_sent: false,
         };
@@ -144,7 +155,7 @@ impl TestNetwork {
             Behaviour::Slow(time) => tokio::time::sleep(time).await,
             Behaviour::Silence => std::future::pending().await,
             Behaviour::Close | Behaviour::Down => return Err(ErrorKind::ConnectionReset.into()),
-            Behaviour::Verify(_) | Behaviour::CutOff => {}
+            Behaviour::Judge(_) | Behaviour::Verify(_) | Behaviour::CutOff => {}
         }
         *response.status_mut() = StatusCode::from_u16(received.status).unwrap();
         Ok(response)
@@ -227,7 +238,7 @@ pub(crate) fn webhook(url: &str, pattern: &str) -> Value {
 }
 
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     while !condition() {
         assert!(began.elapsed() < DEADLINE, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
