@@ -159,7 +159,7 @@ pub(crate) fn installed() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("installed")
 }
 
-/// Whether `scripts/install-clients` has installed a language from conda-forge. If not, prints that the test is skipped.
+/// Whether `scripts/install-clients` has installed a program from conda-forge. If not, prints that the test is skipped.
 pub(crate) fn is_installed_from_conda(name: &str) -> bool {
     // Written once the installation is complete.
     if installed().join(format!("{name}.txt")).is_file() {
