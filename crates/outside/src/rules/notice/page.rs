@@ -67,7 +67,7 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
             Some("The problem is over.".to_owned()),
         ),
     };
-    let mut lines = vec![room.cut(&first, 2), room.cut(&when_and_where(incident), 2)];
+    let mut lines = vec![room.cut(&first, 2), room.cut(&when_and_where(notice), 2)];
     match last {
         Some(last) => lines.push(room.cut(&last, 1)),
         None if incident.key.starts_with(TEST_KEY) => lines.push(room.whole("To do: nothing")),
@@ -96,12 +96,13 @@ fn to_acknowledge(incident: &Incident) -> Option<String> {
         .then(|| format!("To acknowledge: bellwether ack {id}"))
 }
 
-fn when_and_where(incident: &Incident) -> String {
+fn when_and_where(Notice { event, incident }: &Notice) -> String {
+    let since = if *event == Event::Resolve { "Began" } else { "Since" };
     let time = incident.raised_at.to_string().replace('T', " ");
     let nodes = Some(incident.failing_nodes()).filter(|nodes| !nodes.is_empty());
     let nodes = nodes.map_or_else(|| incident.node.clone(), |nodes| named(&nodes));
     let words = format!(
-        "Since {} UTC. Affected: {nodes}.",
+        "{since} {} UTC. Affected: {nodes}.",
         shortened(&time, "2026-01-31 23:59".len())
     );
     match own_kind(incident) {
@@ -236,7 +237,7 @@ mod tests {
             "🔴 CRITICAL: Node db-1 is down\nSince 1970-01-01 00:00 UTC. Affected: db-1.\nDetails: services: db, web\n\
              To do: start the node; if it is gone for good, run `bellwether forget db-1`\nTo acknowledge: bellwether ack 9f86"
         );
-        assert!(told(Event::Resolve).starts_with("🟢 OVER (was: Node db-1 is down)\n"));
+        assert!(told(Event::Resolve).starts_with("🟢 OVER (was: Node db-1 is down)\nBegan 1970"));
     }
 
     #[test]
