@@ -1,6 +1,6 @@
 //! The subscriptions of a client that other nodes have not confirmed yet, and the waits for that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -11,6 +11,9 @@ use tokio::time::{Sleep, sleep};
 /// there may not reach the client yet. When a node is lost, its clients reconnect to others, which take two seconds to
 /// notice that it is gone: the clients should not wait for that.
 const PONG_WAIT: Duration = Duration::from_secs(1);
+/// How long a `PONG` waits for a member to leave its queue group. Messages that are still on their way then are lost, so this
+/// is as long as clients allow: nats.go and nats-py give up a flush after 10 s. A node that is found down is not waited for.
+const LEAVE_WAIT: Duration = Duration::from_secs(8);
 /// How long a request waits, so that the reply finds its way back. nats-py gives up a request after 0.5 s.
 const REQUEST_WAIT: Duration = Duration::from_millis(300);
 
@@ -21,6 +24,8 @@ pub(crate) type Confirmation = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub(crate) struct Confirmations {
     /// The missing confirmations, by the number of the subscription.
     missing: BTreeMap<u64, Confirmation>,
+    /// Those of them that confirm the leaving of a queue group.
+    leaving: BTreeSet<u64>,
     /// Requests have waited for all subscriptions before this number.
     waited_before: u64,
 }
@@ -29,7 +34,14 @@ pub(crate) struct Confirmations {
 pub(crate) struct Wait {
     before: u64,
     timeout: Pin<Box<Sleep>>,
-    is_request: bool,
+    kind: WaitKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaitKind {
+    Request,
+    Pong,
+    PongAfterLeaving,
 }
 
 impl Confirmations {
@@ -37,9 +49,16 @@ impl Confirmations {
         self.missing.insert(subscription, confirmation);
     }
 
+    /// `left` is ready when the last messages for a member of a queue group have arrived.
+    pub(crate) fn add_leaving(&mut self, subscription: u64, left: Confirmation) {
+        self.add(subscription, left);
+        self.leaving.insert(subscription);
+    }
+
     /// The subscription has ended: no node will confirm it.
     pub(crate) fn remove(&mut self, subscription: u64) {
         self.missing.remove(&subscription);
+        self.leaving.remove(&subscription);
     }
 
     /// Whether a subscription is not confirmed yet.
@@ -49,21 +68,24 @@ impl Confirmations {
 
     /// The wait of a `PONG`; `None` if every subscription is confirmed.
     pub(crate) fn wait_for_pong(&self) -> Option<Wait> {
-        self.wait(PONG_WAIT, false)
+        match self.leaving.is_empty() {
+            true => self.wait(PONG_WAIT, WaitKind::Pong),
+            false => self.wait(LEAVE_WAIT, WaitKind::PongAfterLeaving),
+        }
     }
 
     /// The wait of a request; `None` if all subscriptions are confirmed, or were waited for before.
     pub(crate) fn wait_for_request(&self) -> Option<Wait> {
-        self.wait(REQUEST_WAIT, true)
+        self.wait(REQUEST_WAIT, WaitKind::Request)
             .filter(|wait| wait.before > self.waited_before)
     }
 
-    fn wait(&self, within: Duration, is_request: bool) -> Option<Wait> {
+    fn wait(&self, within: Duration, kind: WaitKind) -> Option<Wait> {
         let (newest, _) = self.missing.last_key_value()?;
         Some(Wait {
             before: newest + 1,
             timeout: Box::pin(sleep(within)),
-            is_request,
+            kind,
         })
     }
 
@@ -77,7 +99,7 @@ impl Confirmations {
             && *oldest.key() < before
         {
             ready!(oldest.get_mut().as_mut().poll(context));
-            drop(oldest.remove());
+            self.leaving.remove(&oldest.remove_entry().0);
         }
         Poll::Ready(())
     }
@@ -88,8 +110,12 @@ impl Wait {
     pub(crate) fn poll(&mut self, confirmations: &mut Confirmations, context: &mut Context<'_>) -> Poll<()> {
         if confirmations.poll_before(self.before, context).is_pending() {
             ready!(self.timeout.as_mut().poll(context));
-            if !self.is_request {
-                confirmations.missing = confirmations.missing.split_off(&self.before);
+            let Confirmations { missing, leaving, .. } = confirmations;
+            if self.kind == WaitKind::PongAfterLeaving {
+                *leaving = leaving.split_off(&self.before);
+            }
+            if self.kind != WaitKind::Request {
+                missing.retain(|number, _| *number >= self.before || leaving.contains(number));
             }
         }
         confirmations.waited_before = confirmations.waited_before.max(self.before);
@@ -109,6 +135,22 @@ mod tests {
         let started = Instant::now();
         poll_fn(|context| wait.poll(confirmations, context)).await;
         started.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_leaves_its_queue_group_outlasts_the_usual_wait() {
+        let mut confirmations = Confirmations::default();
+        confirmations.add(0, Box::pin(pending()));
+        let earlier = confirmations.wait_for_pong().unwrap();
+        confirmations.add_leaving(0, Box::pin(sleep(3 * PONG_WAIT)));
+        assert_eq!(waited(&mut confirmations, earlier).await, PONG_WAIT);
+        let pong = confirmations.wait_for_pong().unwrap();
+        assert_eq!(waited(&mut confirmations, pong).await, 2 * PONG_WAIT);
+
+        confirmations.add_leaving(1, Box::pin(pending()));
+        let pong = confirmations.wait_for_pong().unwrap();
+        assert_eq!(waited(&mut confirmations, pong).await, LEAVE_WAIT);
+        assert!(confirmations.wait_for_pong().is_none() && confirmations.leaving.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -108,7 +108,7 @@ impl Client {
                 self.confirmations.remove(number);
                 self.subscriptions.finish(number);
             }
-            false => self.confirmations.add(number, Box::pin(all(left))),
+            false => self.confirmations.add_leaving(number, Box::pin(all(left))),
         }
     }
 
