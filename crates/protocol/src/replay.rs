@@ -14,6 +14,7 @@
 //! [`Mark::Skipped`]: crate::mark::Mark::Skipped
 
 mod cursor;
+pub mod plan;
 mod query;
 mod reader;
 mod writer;

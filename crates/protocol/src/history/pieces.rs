@@ -59,10 +59,12 @@ impl Survey {
     /// The writers of which there are pieces, and that have not answered themselves.
     pub fn silent_writers(&self) -> Vec<NodeId> {
         let writers = self.pieces.keys();
-        writers
-            .filter(|writer| !self.retained_from.contains_key(*writer))
-            .cloned()
-            .collect()
+        writers.filter(|writer| !self.has_answered(writer)).cloned().collect()
+    }
+
+    /// Whether the listing of a node was added.
+    pub fn has_answered(&self, node: &NodeId) -> bool {
+        self.retained_from.contains_key(node)
     }
 
     fn of(&self, writer: &NodeId) -> impl Iterator<Item = &HeldPiece> + use<'_> {
@@ -112,20 +114,23 @@ impl Survey {
             epoch,
             seen,
             since,
+            stops_at_gap: false,
             pieces,
         })
     }
 
-    /// Like [`route`](Self::route), if the writer has answered and copies have messages of that feed which the writer lacks:
-    /// its disk was full, has failed, or was replaced.
-    pub fn detour(&self, writer: &NodeId, start: (Epoch, ReplayStart)) -> Option<Route> {
+    /// Like [`route`](Self::route), if the writer has answered and pieces have messages that it would not send: its disk was
+    /// full, has failed, or was replaced. That counts for later feeds, too, since the writer may pass over the first. A writer
+    /// that `stores` the instance does not read its own pieces.
+    pub fn detour(&self, writer: &NodeId, start: (Epoch, ReplayStart), stores: bool) -> Option<Route> {
         let (retained_from, route) = (*self.retained_from.get(writer)?, self.route(writer, start)?);
-        let (own, copied): (Vec<_>, Vec<_>) = route.pieces.iter().partition(|(_, holder)| holder == writer);
+        let wanted = self.of(writer).filter(|(piece, _)| piece.epoch >= route.epoch);
+        let (own, copied): (Vec<_>, Vec<_>) = wanted.partition(|(_, holder)| holder == writer && !stores);
         let adds = copied.iter().any(|(copy, _)| {
-            let first = copy.first.max(route.seen + 1);
-            let covering = own.iter().find(|(own, _)| (own.first..=own.last).contains(&first));
-            let lacked = covering.map_or(first, |(own, _)| own.last + 1);
-            lacked <= copy.last && (route.epoch, lacked) < retained_from
+            let (_, first) = (copy.epoch, copy.first).max((route.epoch, route.seen + 1));
+            let covers = |own: &Piece| own.epoch == copy.epoch && (own.first..=own.last).contains(&first);
+            let lacked = (own.iter().find(|(own, _)| covers(own))).map_or(first, |(own, _)| own.last + 1);
+            lacked <= copy.last && (copy.epoch, lacked) < retained_from
         });
         adds.then_some(route)
     }
@@ -140,10 +145,16 @@ pub struct Route {
     pub seen: u64,
     /// The time from which messages are wanted, until the first of them is found.
     pub since: Option<i64>,
+    /// Whether to stop before the first gap, because the writer may come back with the missing messages.
+    pub stops_at_gap: bool,
     pieces: Vec<HeldPiece>,
 }
 
 impl Route {
+    pub(crate) fn until_gap(self, stops_at_gap: bool) -> Self {
+        Self { stops_at_gap, ..self }
+    }
+
     /// Takes the piece to read next: the longest of those that leave the smallest hole. Each piece is tried once.
     pub fn take_next(&mut self) -> Option<HeldPiece> {
         let unread = self

@@ -55,7 +55,7 @@ fn a_route_takes_the_longest_pieces_and_leaves_out_the_old() {
 fn a_running_writer_is_passed_over_only_for_what_it_lacks() {
     let is_passed_over = |held: &[_], seq| {
         survey(held)
-            .detour(&node("w"), (Epoch(7), ReplayStart::Seq(seq)))
+            .detour(&node("w"), (Epoch(7), ReplayStart::Seq(seq)), false)
             .is_some()
     };
     assert!(!is_passed_over(&[("w", 1, 99), ("a", 1, 120)], 1));

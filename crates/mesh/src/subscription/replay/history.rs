@@ -171,7 +171,7 @@ impl ReplayTask<'_> {
             None if *is_resume && self.is_on_disk() => return None,
             // The last round has to reach the live messages, which only the source can do.
             None => survey
-                .detour(&source.node, start)
+                .detour(&source.node, start, false)
                 .filter(|route| route.epoch < source.epoch || route.epoch == source.epoch && through == u64::MAX)?,
         };
         let mut reader = PieceReader::new(

@@ -1,0 +1,209 @@
+//! Earlier epochs of a writer: finds those that are owed, and reports each that cannot be read once, the oldest first.
+
+use std::collections::BTreeSet;
+
+use bellwether_broker::{Delivery, EpochEnded, FeedEnd, Gap, GapCause, Located};
+use bellwether_message::{Epoch, Timestamp};
+
+use super::{Failure, Owed, Progress, Sighting, Start, Told, WriterPlan};
+use crate::catch_up::{History, begun_at};
+use crate::life::EndedEpochs;
+use crate::replay::ReplayStart;
+
+impl WriterPlan<'_> {
+    /// What is owed, if that may include earlier epochs, and the writer can be asked for them.
+    pub(super) fn unsettled(&self, present: Epoch) -> Option<Owed> {
+        let owed = self.owed().filter(|_| self.gives_up || !self.writer.is_untold)?;
+        let is_open = match owed.time() {
+            Some(time) => (self.standing.arriving).is_none_or(|feed| feed.epoch != present || feed.at >= time),
+            None => owed.epoch() < present,
+        };
+        is_open.then_some(owed)
+    }
+
+    /// The earlier epochs that are lost unless they can be read; `None` if the writer has yet to name them.
+    pub(super) fn on_told(&mut self, present: Epoch, owed: Owed, told: Option<Told>) -> Option<BTreeSet<Epoch>> {
+        self.writer.add_owed(owed);
+        self.note_after_copies(present, owed);
+        self.writer.is_untold = matches!(told, Some(Told::Silent)) && !self.gives_up;
+        match told {
+            Some(Told::History(history, known)) => Some(self.owed_in_history(present, owed, &history, &known)),
+            Some(Told::Alone(earlier, ends)) if !self.stores() => {
+                let epochs = &self.seen_epochs(owed) | &owed.among(earlier.into_iter(), present);
+                Some(self.learn_ends(&ends, owed.since(), epochs))
+            }
+            _ if self.awaits_history() => None,
+            _ => Some(self.owed_as_known_here(owed)),
+        }
+    }
+
+    fn owed_in_history(&mut self, present: Epoch, owed: Owed, told: &History, known: &EndedEpochs) -> BTreeSet<Epoch> {
+        let stores = told.is_stored && !told.is_kept;
+        self.writer.told = Some((stores, told.earlier.first().copied().unwrap_or(present)));
+        let by_its_clock = match (owed.time()).map(|time| told.timeline.locate(self.coverage.now.since(time))) {
+            None => None,
+            Some(Some(Located::BeforeEpoch(time))) => Some(time),
+            Some(_) => return BTreeSet::new(),
+        };
+        let (moment, past) = (by_its_clock.map_or(owed.epoch(), begun_at), self.owed_past(owed));
+        let earlier = || told.earlier.iter().copied();
+        let running = earlier().rfind(|epoch| *epoch <= moment).filter(|epoch| match owed {
+            Owed::From(first) => *epoch == first,
+            Owed::Unplaced(_) => true,
+            _ => past.is_some() || self.standing.past.is_none_or(|over| over.epoch != *epoch),
+        });
+        if let (Owed::Unnamed(_), Some(time)) = (owed, by_its_clock) {
+            self.place_unnamed(present, time, running);
+        }
+        let mut epochs = self.seen_epochs(owed);
+        // A disk has nothing of an epoch without messages.
+        epochs.extend(earlier().filter(|epoch| *epoch > moment && !stores));
+        // A writer that has lost its data directory has forgotten its epochs.
+        let known = owed.among(known.iter(), present).into_iter();
+        epochs.extend(known.filter(|epoch| !told.earlier.contains(epoch)));
+        let is_passed_over = matches!(owed, Owed::Unplaced(_) | Owed::Unnamed(_));
+        epochs.extend(running.filter(|_| !stores || is_passed_over));
+        if let Some(past) = past {
+            let is_searched = matches!(owed, Owed::Since(_)) || past.last == 0;
+            epochs.extend(Some(past.epoch).filter(|epoch| !(stores && is_searched && told.earlier.contains(epoch))));
+        }
+        epochs.retain(|epoch| !told.continued.contains(epoch));
+        self.learn_ends(&told.ends, owed.since().min(by_its_clock), epochs)
+    }
+
+    /// Sets the start of a writer that a token of this time does not name. The epoch `running` had begun before the token.
+    fn place_unnamed(&mut self, present: Epoch, time: Timestamp, running: Option<Epoch>) {
+        if self.writer.feeds.values().any(|feed| feed.has_begun) {
+            return;
+        }
+        // On disk, a token leaves out only nodes that are long gone: their last epoch may have been delivered.
+        let (survey, names_all) = (&self.coverage.survey, self.coverage.is_stored_here && self.stores());
+        let running = running.filter(|epoch| !names_all && !survey.ends_before(&self.node, *epoch, time));
+        let usual = self.start(present).filter(|_| names_all).map(|start| start.epoch);
+        let candidates = [running, usual, self.first_listed(Start::since(time)), Some(present)];
+        let first = candidates.into_iter().flatten().fold(begun_at(time).next(), Epoch::min);
+        self.writer.set_start(present, Start::of_epoch(first));
+    }
+
+    /// Notes the ends of the `epochs`. Leaves out those whose messages are all older than `since`, by the writer's clock.
+    fn learn_ends(
+        &mut self,
+        ends: &[(Epoch, FeedEnd)],
+        since: Option<Timestamp>,
+        mut epochs: BTreeSet<Epoch>,
+    ) -> BTreeSet<Epoch> {
+        for (epoch, end) in ends {
+            if since.is_some_and(|since| end.is_before(since)) {
+                epochs.remove(epoch);
+            } else if epochs.contains(epoch) {
+                self.writer.feed(*epoch).told_end = Some(end.last);
+            }
+        }
+        epochs
+    }
+
+    /// Takes the beginning of a read from `start`. Afterwards the writer starts in an earlier epoch only if that is to be read.
+    pub fn on_begun(&mut self, start: Start, progress: &Progress, failure: Option<Failure>) {
+        if let Some(failure) = failure {
+            self.writer.is_slow |= failure == Failure::Slow;
+            self.on_silent();
+        }
+        let epoch = match &progress.reading {
+            Some(reading) => {
+                self.writer.feed(reading.epoch).has_begun = true;
+                reading.epoch
+            }
+            // It may have earlier epochs, and is asked again in later rounds.
+            None if self.stores() || self.first_listed(start).is_some() => start.epoch,
+            None => progress.source.epoch,
+        };
+        let at = match start.at {
+            ReplayStart::Seq(_) if epoch != start.epoch => ReplayStart::Seq(1),
+            at => at,
+        };
+        self.writer.set_start(progress.source.epoch, Start { epoch, at });
+    }
+
+    /// Reports the owed `epochs` before the first that is read.
+    pub(super) fn settle(&mut self, present: Epoch, mut epochs: BTreeSet<Epoch>) {
+        let later = epochs.split_off(&self.start(present).map_or(present, |start| start.epoch));
+        if self.request.reads_history {
+            self.writer.unread.extend(later);
+        }
+        self.report_epochs(epochs, GapCause::Restarted);
+        if !self.writer.is_untold {
+            self.writer.owed = Some(Owed::From(present));
+        }
+    }
+
+    /// Reports the owed epochs before the feed that is read, of which history has had nothing.
+    pub(super) fn report_skipped(&mut self, progress: &Progress) {
+        if let Some(reading) = &progress.reading {
+            let later = self.writer.unread.split_off(&reading.epoch);
+            let skipped = std::mem::replace(&mut self.writer.unread, later);
+            self.report_epochs(skipped, GapCause::Restarted);
+        }
+    }
+
+    /// The owed epochs that are over, as far as this node and the subscriber know them.
+    pub(super) fn owed_as_known_here(&self, owed: Owed) -> BTreeSet<Epoch> {
+        let mut epochs = self.seen_epochs(owed);
+        if let Owed::Unplaced(epoch) = owed {
+            epochs.insert(epoch);
+        }
+        let may_be_lost = self.request.is_of_program && owed != Owed::Retained && !self.stores();
+        let past = self.owed_past(owed).filter(|past| may_be_lost || past.last > 0);
+        epochs.extend(past.map(|past| past.epoch));
+        epochs
+    }
+
+    fn owed_past(&self, owed: Owed) -> Option<Sighting> {
+        (self.standing.past).filter(|past| owed.time().map_or(past.epoch >= owed.epoch(), |time| past.at >= time))
+    }
+
+    /// The owed epochs in which the subscriber has a position. Seq 0 may stand for an epoch that has never existed.
+    fn seen_epochs(&self, owed: Owed) -> BTreeSet<Epoch> {
+        let feeds = self.writer.feeds.range(owed.epoch()..);
+        (feeds.filter_map(|(epoch, feed)| (feed.seen > 0).then_some(*epoch))).collect()
+    }
+
+    /// Declares the rest of each epoch lost: as a gap as far as this node knows its messages, and then its end.
+    pub(super) fn report_epochs(&mut self, epochs: BTreeSet<Epoch>, cause: GapCause) {
+        for epoch in epochs {
+            let (feed, (last, is_whole)) = (*self.writer.feed(epoch), self.known_end(epoch));
+            if feed.has_ended || last == 0 && is_whole {
+                continue;
+            }
+            let (gap, end) = (self.gap(epoch, feed.seen, last, cause), last.max(feed.seen));
+            let is_remembered = self.writer.told.is_some_and(|(_, first)| first <= epoch);
+            self.writer.may_be_held |= !is_whole && feed.reported_end.is_none() || gap.is_some() && !is_remembered;
+            self.writer.feed(epoch).has_ended = true;
+            let end = self.end(epoch, end, !is_whole);
+            self.reports.extend(gap.into_iter().chain([end]));
+        }
+    }
+
+    /// The last seq that this node has seen or was told of a feed that is over, and whether that is its end.
+    pub(super) fn known_end(&self, epoch: Epoch) -> (u64, bool) {
+        let mut sighted = [self.standing.past, self.standing.arriving].into_iter().flatten();
+        match self.writer.feeds.get(&epoch).and_then(|feed| feed.told_end) {
+            Some(last) => (last, true),
+            None => (sighted.find(|feed| feed.epoch == epoch)).map_or((0, false), |feed| (feed.last, feed.is_whole)),
+        }
+    }
+
+    /// The gap of the messages after `seen`, if there are any.
+    pub(super) fn gap(&self, epoch: Epoch, seen: u64, last: u64, cause: GapCause) -> Option<Delivery> {
+        let instance = self.request.instance;
+        (seen < last).then(|| Delivery::Gap(Gap::up_to(self.source(epoch), instance, seen + 1, last, cause)))
+    }
+
+    pub(super) fn end(&self, epoch: Epoch, last_seq: u64, tail_unknown: bool) -> Delivery {
+        Delivery::EpochEnded(EpochEnded {
+            source: self.source(epoch),
+            instance: self.request.instance,
+            last_seq,
+            tail_unknown,
+        })
+    }
+}
