@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::mesh::Mesh;
 use crate::questions::{Missing, NoAnswer, Subject};
 use crate::reader::{MAX_HOLD, wait_for_capacity};
+use crate::replay::Replays;
 
 /// The history of a node in an instance.
 const HISTORY: Subject<Question, History> = Subject::new("history", Lane::Urgent).within(Duration::from_secs(2));
@@ -112,7 +113,7 @@ impl Mesh {
         let mut hold_budget = MAX_HOLD;
         'requests: while let Some((patterns, start, through)) = catch_up.request(broker) {
             members.borrow_and_update();
-            let mut answer = self.replay(&source, instance, (patterns, None), start, through);
+            let mut answer = self.replay(&source, instance, (patterns, None), start, through, Replays::Retained);
             let err = loop {
                 let part = match timeout(ASK_AGAIN_AFTER, answer.recv()).await {
                     _ if !catch_up.is_awaited(broker) => break 'requests,

@@ -36,7 +36,7 @@ use crate::confirmation::Outcome;
 use crate::shared::Shared;
 
 pub(crate) use self::answer::answer;
-pub(crate) use self::find::{absent_writers, find_copies};
+pub(crate) use self::find::find_copies;
 
 /// Maximum number of streams on one connection for copies: one for each instance, one for each that is restored,
 /// [`MAX_HISTORIES`], and short questions. Further streams wait.

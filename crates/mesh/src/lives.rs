@@ -21,7 +21,7 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::absent::{Absentee, Fate};
+pub(crate) use self::absent::Absentee;
 pub use self::parting::ForgetError;
 use crate::blocking::on_disk;
 use crate::identity::{certified_domain, certified_features};

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_broker::Scope;
-use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source, SubscriptionScope, Timestamp};
+use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source, SubscriptionScope};
 use bellwether_protocol::control;
 use bellwether_protocol::copies::holders;
 use bellwether_protocol::feature::{Feature, Features};
@@ -24,7 +24,6 @@ use bellwether_protocol::upstream::PastEpoch;
 use tokio::sync::watch;
 use tokio::time::Interval;
 
-pub(crate) use self::interest::Availability;
 pub use self::start::{MeshError, MeshSettings};
 use crate::copies;
 use crate::metrics::{GossipFigures, LinkFigures};
@@ -39,8 +38,6 @@ pub struct Mesh {
     pub(crate) shared: Arc<Shared>,
     /// Whether this handle sees only the nodes of this node's zone.
     pub(crate) is_limited_to_zone: bool,
-    /// What the replays of this handle read.
-    replays: Replays,
 }
 
 impl std::fmt::Debug for Mesh {
@@ -59,15 +56,6 @@ impl Mesh {
         Self {
             shared: self.shared.clone(),
             is_limited_to_zone: scope == SubscriptionScope::Zone && self.shared.zones.is_some(),
-            replays: self.replays.clone(),
-        }
-    }
-
-    /// Returns the mesh for replays that read something else.
-    pub(crate) fn replaying(&self, replays: Replays) -> Self {
-        Self {
-            replays,
-            ..self.clone()
         }
     }
 
@@ -112,14 +100,6 @@ impl Mesh {
         all.iter().map(|upstream| upstream.source.clone()).collect()
     }
 
-    /// Since when this node knows an epoch that runs, its own included, by its own clock.
-    pub(crate) fn linked_at(&self, source: &Source) -> Option<Timestamp> {
-        match *source == self.shared.own {
-            true => Some(self.shared.broker.timestamp().before(self.uptime())),
-            false => Some(self.shared.sources.find(source)?.linked_at),
-        }
-    }
-
     /// Epochs of other nodes that are over, the last one of each node, with how far their feeds came. Sorted by node
     /// id.
     pub(crate) fn past_epochs(&self) -> Vec<PastEpoch> {
@@ -138,6 +118,7 @@ impl Mesh {
         (patterns, query): (&[Pattern], Option<&Query>),
         (from, start): (Epoch, ReplayStart),
         through: u64,
+        replays: Replays,
     ) -> Replay {
         let mut request = ReplayRequest {
             instance: instance.index() as u8,
@@ -146,14 +127,6 @@ impl Mesh {
             start,
             through,
             query: AppendedQuery(query.cloned().map(Box::new)),
-        };
-        let has_history = || {
-            self.features(&source.node)
-                .is_some_and(|features| features.has(Feature::History))
-        };
-        let replays = match &self.replays {
-            Replays::WithHistory if !has_history() => Replays::Retained,
-            replays => replays.clone(),
         };
         let encoded = match replays.for_history(source, &request) {
             Some(request) => control::encode(&request),
@@ -223,19 +196,6 @@ impl Mesh {
             Some(copies) => copies.returned().await,
             None => std::future::pending().await,
         }
-    }
-
-    /// The nodes that are not members and of which there are copies, each with its newest epoch in a copy.
-    pub(crate) async fn absent_writers(&self, instance: Instance) -> Vec<Source> {
-        if !self.shared.has_copies(instance) {
-            return Vec::new();
-        }
-        let linked = self.sources().into_iter().map(|source| source.node.clone());
-        let known: Vec<NodeId> = linked
-            .filter(|node| self.shared.has_member(|member| member.node == *node))
-            .chain([self.shared.own.node.clone()])
-            .collect();
-        copies::absent_writers(&self.shared, instance, &known).await
     }
 
     /// Whether the first join is complete: this node is linked in both directions with every member, or has neither
@@ -334,10 +294,7 @@ impl Mesh {
 
     /// The optional features of a node; `None` while the link to it is down.
     pub fn features(&self, node: &NodeId) -> Option<Features> {
-        match self.shared.in_other_zone(node) {
-            Some(other) => other.features,
-            None => self.shared.links.to_node(node).map(|session| session.features),
-        }
+        self.shared.features_of(node)
     }
 
     /// Whether a node is known to lack a feature. A node without a link may have any.

@@ -14,6 +14,7 @@ use bellwether_message::{NodeId, Source};
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::history::{HISTORY_REQUEST, HistoryRequest};
 use bellwether_protocol::replay::ReplayRequest;
+use bellwether_protocol::replay::plan::Failure;
 use tokio::sync::mpsc;
 
 pub(crate) use self::answer::{AnswerError, answer, answer_with, finish, refuse};
@@ -38,8 +39,10 @@ pub(crate) type Replay = mpsc::Receiver<Result<Part, ReplayError>>;
 pub(crate) enum Replays {
     /// What the source has in its backlog or has stored, or a configured copy of that.
     Retained,
-    /// What the source retains, and its own history.
+    /// What the source retains, and its own history if it can have any.
     WithHistory,
+    /// The configured copy at this holder. If that fails, as [`Retained`](Self::Retained).
+    CopyAt(NodeId),
     /// A piece of the source's history, on the disk of this holder.
     PieceAt(NodeId),
 }
@@ -48,7 +51,7 @@ impl Replays {
     /// The request as it is sent, if it reads history.
     pub(crate) fn for_history(&self, source: &Source, request: &ReplayRequest) -> Option<(u8, HistoryRequest)> {
         let piece_of = match self {
-            Self::Retained => return None,
+            Self::Retained | Self::CopyAt(_) => return None,
             Self::WithHistory => None,
             Self::PieceAt(_) => Some(source.node.to_string()),
         };
@@ -125,6 +128,14 @@ impl ReplayError {
             Self::Link(LinkError::Connection(_)) | Self::Control(ControlError::Write(_)) => true,
             Self::Stream(err) => err.is_lost_connection(),
             _ => false,
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Failure {
+        match self {
+            Self::Silent => Failure::Slow,
+            _ if self.may_pass() => Failure::Passing,
+            _ => Failure::Final,
         }
     }
 

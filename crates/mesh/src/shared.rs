@@ -321,6 +321,14 @@ impl Shared {
         copies.lacks(instance, start)
     }
 
+    /// The optional features of a node; `None` while the link to it is down.
+    pub(crate) fn features_of(&self, node: &NodeId) -> Option<Features> {
+        match self.in_other_zone(node) {
+            Some(other) => other.features,
+            None => self.links.to_node(node).map(|session| session.features),
+        }
+    }
+
     /// Whether any member of this zone fulfils a condition. This node is one, too.
     pub(crate) fn has_member(&self, is_meant: impl Fn(&Member) -> bool) -> bool {
         self.members.borrow().iter().any(is_meant)

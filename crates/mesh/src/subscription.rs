@@ -29,7 +29,7 @@ use self::delivered::Delivered;
 use self::live_on_some::{LeftOut, LiveOnSome, Next};
 pub use self::notice_times::{MissingSpan, NodeTimes, NoticeTimes};
 pub use self::position::StreamPosition;
-use self::replay::{Handover, Item, Paused};
+use self::replay::{Handover, Item, Locator, Paused, Subscriber};
 pub use self::replay_from::{FeedPosition, ReplayFrom};
 pub use self::search::Search;
 use self::search::Wanted;
@@ -78,8 +78,9 @@ pub fn subscribe<'a>(
         let token_time = from.take_time();
         let reported_ends = from.take_reported_ends(instance);
         let from = from.in_present_epoch(broker);
+        let (locate, mut located) = (|| Locator::new(broker, mesh.clone(), instance), None);
         let wanted = match search {
-            Some(search) => Some(Arc::new(Wanted::look_up(search, instance, broker, mesh.as_ref()).await)),
+            Some(search) => Some(Arc::new(Wanted::look_up(search, located.insert(locate())).await)),
             None => None,
         };
         if let Some(live) = live.take_if(|_| from == ReplayFrom::Live) {
@@ -89,10 +90,10 @@ pub fn subscribe<'a>(
                 ..Subscription::from(live)
             });
         }
-        let absent = match (&mesh, wanted.as_ref().and_then(|wanted| wanted.absent_writers.clone())) {
-            (Some(mesh), None) => mesh.absent_writers(instance).await,
-            (_, found) => found.unwrap_or_default(),
-        };
+        let (mut locator, mut coverage) = located.unwrap_or_else(locate);
+        locator.find_copies(&mut coverage).await;
+        let copied = coverage.copies.clone().into_iter();
+        let absent = copied.map(|(node, (epoch, _))| Source { node, epoch }).collect();
         if let Some(live) = &mut live {
             live.stop_reading();
         }
@@ -100,15 +101,13 @@ pub fn subscribe<'a>(
         let mut delivered = Delivered::from(from.delivered(instance));
         // Otherwise their ends would be reported before the first messages of the next epochs.
         reported_ends.iter().for_each(|(source, _)| delivered.forget(source));
-        let task = replay::run(
-            broker.clone(),
-            mesh,
-            ((instance, patterns.clone()), live),
-            (selection.clone(), wanted.clone()),
-            (from, token_time, absent.clone()),
-            reported_ends,
+        let subscriber = Subscriber {
+            patterns: patterns.clone(),
+            selection: selection.clone(),
+            wanted: wanted.clone(),
             items,
-        );
+        };
+        let task = replay::run((locator, coverage), subscriber, (from, token_time), reported_ends, live);
         supervisor.spawn("replay", task);
         Ok(Subscription {
             delivered,
@@ -361,8 +360,8 @@ impl Subscription {
     /// The next delivery, without the messages that are not selected.
     fn poll_selected(&mut self, context: &mut Context<'_>) -> Poll<Option<Delivery>> {
         loop {
-            let (mut delivery, is_replayed) = std::task::ready!(self.poll_delivery(context));
-            if let (Some(wanted), Some(delivery)) = (&self.wanted, &mut delivery)
+            let (delivery, is_replayed) = std::task::ready!(self.poll_delivery(context));
+            if let (Some(wanted), Some(delivery)) = (&self.wanted, &delivery)
                 && !wanted.keeps(delivery, is_replayed)
             {
                 continue;

@@ -172,7 +172,7 @@ pub(super) async fn mend(shared: &Arc<Shared>, instance: Instance, log: &FeedLog
 
 /// Replaces the damaged parts of a file. Returns false if anything stays damaged.
 async fn mend_file(shared: &Arc<Shared>, instance: Instance, log: &FeedLog, file: Place) -> io::Result<bool> {
-    let found = find_copies(shared, instance, &shared.own.node).await;
+    let found = find_copies(shared, instance, Some(&shared.own.node)).await;
     let (mut from, mut is_whole) = (file, true);
     loop {
         let (damaged, salt) = (log.clone(), RandomState::new().hash_one(()));

@@ -1,10 +1,10 @@
 //! Finds copies of feeds, here and on other nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::{Epoch, Instance, NodeId, Source};
+use bellwether_message::{Instance, NodeId};
 use bellwether_protocol::control::MAX_FRAME;
 use bellwether_protocol::copies::{COPY_REQUEST, CopyRequest, Holding};
 use bellwether_protocol::feature::Feature;
@@ -46,27 +46,12 @@ pub(super) struct Answers {
     pub(super) down: BTreeSet<NodeId>,
 }
 
-/// Finds the copies of the feeds of `writer`, the one with the newest messages first.
-pub(crate) async fn find_copies(shared: &Arc<Shared>, instance: Instance, writer: &NodeId) -> Vec<Found> {
-    let mut found = ask_all(shared, instance, Some(writer)).await.found;
+/// Finds the copies of the feeds of `writer`, or of all nodes. The one with the newest messages is first.
+pub(crate) async fn find_copies(shared: &Arc<Shared>, instance: Instance, writer: Option<&NodeId>) -> Vec<Found> {
+    let mut found = ask_all(shared, instance, writer).await.found;
     // This node's own copy first among equals.
     found.sort_by_key(|found| (std::cmp::Reverse(found.holding.end), found.holder != shared.own.node));
     found
-}
-
-/// Finds the writers that are not among `known`, by the copies of their feeds. Each is returned in its newest copied
-/// epoch.
-pub(crate) async fn absent_writers(shared: &Arc<Shared>, instance: Instance, known: &[NodeId]) -> Vec<Source> {
-    let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
-    for Found { holding, .. } in ask_all(shared, instance, None).await.found {
-        if let Ok(node) = NodeId::new(&holding.node)
-            && !known.contains(&node)
-        {
-            let epoch = newest.entry(node).or_insert(Epoch(0));
-            *epoch = (*epoch).max(Epoch(holding.last_epoch));
-        }
-    }
-    newest.into_iter().map(|(node, epoch)| Source { node, epoch }).collect()
 }
 
 /// Asks all nodes for copies of the feeds of `writer`, or of all nodes.

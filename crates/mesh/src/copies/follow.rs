@@ -75,7 +75,7 @@ async fn follow_once(shared: &Arc<Shared>, copies: &Copies, kept: &Kept) -> Resu
         return Err(ControlError::Malformed.into());
     }
     let place = kept.place().await?;
-    let found = find_copies(shared, kept.instance, writer).await;
+    let found = find_copies(shared, kept.instance, Some(writer)).await;
     let Some(best) = more_complete(found, &shared.own.node, place) else {
         return Ok(());
     };

@@ -21,8 +21,6 @@ pub(crate) struct PieceReader {
     route: Route,
     /// The last seq of the feed, if it is known.
     end: Option<u64>,
-    /// Whether to stop before the first gap, because the writer may come back with the missing messages.
-    pub(crate) stops_at_gap: bool,
     piece: Option<Replay>,
 }
 
@@ -45,7 +43,6 @@ impl PieceReader {
             query,
             end: route.end(),
             route,
-            stops_at_gap: false,
             piece: None,
         };
         // At once, so that the feeds of a round are requested side by side.
@@ -60,13 +57,13 @@ impl PieceReader {
                 .route
                 .since
                 .map_or(ReplayStart::Seq(self.route.seen + 1), ReplayStart::Time);
-            let mesh = self.mesh.replaying(Replays::PieceAt(holder));
-            mesh.replay(
+            self.mesh.replay(
                 &self.source,
                 self.instance,
                 (&self.patterns, self.query.as_ref()),
                 (piece.epoch, start),
                 piece.last,
+                Replays::PieceAt(holder),
             )
         });
     }
@@ -102,7 +99,7 @@ impl PieceReader {
             Delivery::Gap(gap) => Some((at, gap.first)),
             _ => None,
         });
-        if let Some((at, first)) = first_gap.filter(|_| self.stops_at_gap) {
+        if let Some((at, first)) = first_gap.filter(|_| self.route.stops_at_gap) {
             deliveries.truncate(at);
             (seen, self.piece) = (Some(first - 1), None);
         }

@@ -1,16 +1,16 @@
 //! What nodes ask each other about history, and the answers.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_message::{Epoch, Instance, NodeId};
 use bellwether_protocol::control;
-use bellwether_protocol::feature::Feature;
-use bellwether_protocol::history::{Addition, HistoryRequest, Limits, Listing, Survey};
+use bellwether_protocol::history::{Addition, HistoryRequest, Limits, Listing};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::replay::ReplayWriter;
+use bellwether_protocol::replay::plan::Unlisted;
 use quinn::SendStream;
 use tokio::time::timeout;
 
@@ -62,26 +62,32 @@ impl Mesh {
         self.answer(&additions(Instance::Logging), move |bytes| here.clone().hold(bytes));
     }
 
-    /// Asks all nodes what they have of the history of an instance. Also returns the members that could not say, and are not down.
-    pub(crate) async fn survey(&self, instance: Instance) -> (Survey, BTreeSet<NodeId>) {
-        let mut others = self.recent_others();
-        others.retain(|node| !self.is_without(node, Feature::History));
-        let asked = self.ask_all(&PIECES, others, &instance);
-        let own = match self.shared.history.as_ref().filter(|history| history.covers(instance)) {
-            Some(history) => Some(timeout(ANSWER_WITHIN, history.listing(instance)).await.ok().flatten()),
+    /// Asks nodes, which may include this one, what they have of the history of an instance. Leaves out those that keep none, or
+    /// are down.
+    pub(crate) async fn listings(
+        &self,
+        instance: Instance,
+        mut nodes: Vec<NodeId>,
+    ) -> BTreeMap<NodeId, Result<Listing, Unlisted>> {
+        let own = nodes.extract_if(.., |node| *node == self.shared.own.node).next();
+        let asked = self.ask_all(&PIECES, nodes, &instance);
+        let own = match own.zip(self.shared.history.as_ref().filter(|history| history.covers(instance))) {
+            Some((own, history)) => Some((
+                own,
+                timeout(ANSWER_WITHIN, history.listing(instance)).await.ok().flatten(),
+            )),
             None => None,
         };
-        let (mut listings, mut missing) = asked.all().await;
-        listings.extend(own.map(|own| (self.shared.own.node.clone(), own)));
-        missing.retain(|_, reason| matches!(reason, NoAnswer::Lost | NoAnswer::NotLinked));
-        let (mut survey, mut unlisted) = (Survey::default(), BTreeSet::from_iter(missing.into_keys()));
-        for (node, listing) in listings {
-            match listing {
-                Some(listing) => survey.add(&node, listing),
-                None => drop(unlisted.insert(node)),
-            }
-        }
-        (survey, unlisted)
+        let (listings, missing) = asked.all().await;
+        let missing = missing.into_iter().filter_map(|(node, reason)| match reason {
+            NoAnswer::NotLinked => Some((node, Err(Unlisted::Unlinked))),
+            NoAnswer::Lost => Some((node, Err(Unlisted::Unable))),
+            _ => None,
+        });
+        let listings = listings.into_iter().chain(own);
+        (listings.map(|(node, listing)| (node, listing.ok_or(Unlisted::Unable))))
+            .chain(missing)
+            .collect()
     }
 }
 

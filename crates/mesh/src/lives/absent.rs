@@ -7,6 +7,7 @@ use bellwether_broker::{PublishedUntil, Scope};
 use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 use bellwether_protocol::life::{Life, Notice, Parting};
 use bellwether_protocol::member::MemberState;
+use bellwether_protocol::replay::plan::Fate;
 
 use crate::mesh::Mesh;
 
@@ -19,31 +20,6 @@ pub(crate) struct Absentee {
     /// The node, in its last known epoch.
     pub(crate) source: Source,
     pub(crate) fate: Fate,
-}
-
-/// What has become of an [`Absentee`]. It has published nothing after the time, if one is given.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It is down or has no link. It may still run and publish, behind a cut.
-    Unreached,
-    /// It has stopped cleanly, and is expected back.
-    Stopped(Timestamp),
-    /// It has retired, or an operator has given it up.
-    Forgotten(Timestamp),
-    /// It has gone without a notice, as ephemeral nodes do.
-    Left(Timestamp),
-}
-
-impl Fate {
-    /// Whether the node still belongs to the mesh.
-    pub(crate) fn is_member(self) -> bool {
-        matches!(self, Self::Unreached | Self::Stopped(_))
-    }
-
-    /// Whether the node has published nothing from this time on.
-    pub(crate) fn has_ended_before(self, time: Timestamp) -> bool {
-        matches!(self, Self::Stopped(end) | Self::Forgotten(end) | Self::Left(end) if end < time)
-    }
 }
 
 impl Mesh {

@@ -6,23 +6,13 @@ use std::time::Duration;
 use bellwether_broker::Position;
 use bellwether_message::{Instance, NodeId, Pattern, Source};
 use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::replay::plan::Availability;
 use tokio::sync::watch;
 
 use super::Mesh;
 
 /// Interval at which it is checked whether feeds have come as far as a subscription that has left needs.
 const ARRIVAL_POLL: Duration = Duration::from_millis(2);
-
-/// What arrives from a node, and what it can be asked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Availability {
-    /// It is not a member.
-    Unknown,
-    /// Nothing arrives from it.
-    Away,
-    /// Every message that matches arrives. It can be asked for earlier ones if this node has a link to it.
-    Arriving { is_linked: bool },
-}
 
 impl Mesh {
     /// What arrives from another node on these patterns.
@@ -52,13 +42,6 @@ impl Mesh {
     /// Notified when a node has confirmed patterns, or has gone.
     pub(crate) fn watch_confirmations(&self) -> watch::Receiver<()> {
         self.shared.confirmations.subscribe()
-    }
-
-    /// The last message of a feed that this node knows of; 0 if it knows none.
-    pub(crate) fn last_seen(&self, source: &Source, instance: Instance) -> u64 {
-        let upstream = self.shared.sources.of(&source.node);
-        let upstream = upstream.filter(|upstream| *upstream.source == *source);
-        upstream.map_or(0, |upstream| upstream.feed(instance).seen())
     }
 
     /// Patterns of an instance that peers want, as announced on their links, sorted by node id.

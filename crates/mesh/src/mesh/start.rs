@@ -36,7 +36,6 @@ use crate::lives::{Lives, NoticeFiles};
 use crate::membership::{Gossip, GossipSettings, INBOX};
 use crate::own_address::{AddressKeeper, host_network};
 use crate::questions::Answerers;
-use crate::replay::Replays;
 use crate::shared::{MemberLog, Shared};
 use crate::supervisor::Supervisor;
 use crate::unauthenticated::UnauthenticatedPeers;
@@ -266,7 +265,6 @@ impl Mesh {
             let this = Self {
                 shared,
                 is_limited_to_zone: false,
-                replays: Replays::Retained,
             };
             // Before the first link: a node that refuses the question counts as one of an earlier release.
             this.start_catch_ups();

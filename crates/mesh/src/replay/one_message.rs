@@ -4,6 +4,7 @@ use bellwether_broker::{Broker, Delivery};
 use bellwether_message::{Envelope, MessageId, Pattern};
 use bellwether_protocol::replay::{ReplayCursor, ReplayStart};
 
+use super::Replays;
 use super::{LocalFeed, Part};
 use crate::mesh::Mesh;
 
@@ -25,7 +26,7 @@ pub async fn find_message(broker: &Broker, mesh: Option<&Mesh>, id: &MessageId, 
     }
     let mesh = mesh?;
     let source = mesh.shared.sources.of(&id.node)?.source.clone();
-    let mut parts = mesh.replay(&source, instance, (&patterns, None), start, seq);
+    let mut parts = mesh.replay(&source, instance, (&patterns, None), start, seq, Replays::Retained);
     loop {
         let part = parts.recv().await?.ok()?;
         if !part.deliveries.is_empty() {

@@ -41,11 +41,14 @@ impl Reading<'_> {
     /// Sends all parts of the answer, from the source or, while it is away or has lost its feeds, from a copy of them.
     /// Returns early if their reader has gone.
     pub(super) async fn read(&mut self) -> Result<(), ReplayError> {
-        if let Replays::PieceAt(holder) = self.replays.clone() {
-            let read = self
-                .shared
-                .unless_away(&holder, Box::pin(self.read_from(Some(&holder))));
-            return read.await.ok_or(ReplayError::NotLinked)?.map(drop);
+        match self.replays.clone() {
+            Replays::PieceAt(holder) => return self.read_from_holder(&holder).await.map(drop),
+            Replays::CopyAt(holder) if !is_planted(Planted::CopiesNotRead) => {
+                if let Ok(true) = self.read_from_holder(&holder).await {
+                    return Ok(());
+                }
+            }
+            _ => {}
         }
         let mut read = self.read_from_source().await;
         if read.as_ref().is_err_and(ReplayError::is_lost_connection) {
@@ -57,13 +60,11 @@ impl Reading<'_> {
         let copied = Instance::from_index(self.request.instance).filter(|of| self.shared.has_copies(*of));
         let copied = copied.filter(|_| !is_planted(Planted::CopiesNotRead));
         let found = match copied {
-            Some(instance) => find_copies(self.shared, instance, &self.source.node).await,
+            Some(instance) => find_copies(self.shared, instance, Some(&self.source.node)).await,
             None => Vec::new(),
         };
         for found in found {
-            let (shared, holder) = (self.shared, &found.holder);
-            let read = shared.unless_away(holder, Box::pin(self.read_from(Some(holder)))).await;
-            match read.unwrap_or(Err(ReplayError::NotLinked)) {
+            match self.read_from_holder(&found.holder).await {
                 Ok(true) => return Ok(()),
                 // The source may have more.
                 Ok(false) => break,
@@ -83,6 +84,11 @@ impl Reading<'_> {
             }
             err => Err(err),
         }
+    }
+
+    async fn read_from_holder(&mut self, holder: &NodeId) -> Result<bool, ReplayError> {
+        let read = self.shared.unless_away(holder, Box::pin(self.read_from(Some(holder))));
+        read.await.unwrap_or(Err(ReplayError::NotLinked))
     }
 
     fn skip_to_present_epoch(&mut self) {

@@ -107,7 +107,7 @@ async fn open_copy(
     };
     let copy = copy.ok_or(ReplayError::Refused)?;
     let (request, present) = (request.clone(), source.epoch);
-    let broker = shared.broker.reading_history(*replays != Replays::Retained);
+    let broker = shared.broker.reading_history(matches!(replays, Replays::PieceAt(_)));
     let opened = LocalFeed::open(&broker, instance, move |_, is_awaited| {
         let start = (Epoch(request.epoch), request.start);
         let through = (present, request.through);
@@ -195,8 +195,14 @@ impl PeerAnswer {
             .links
             .to_node(&source.node)
             .is_some_and(|link| !link.features.has(Feature::SkipsUnknown));
+        // Not before the link is there, which tells the features.
+        let has_history = holder.is_none()
+            && shared
+                .features_of(&source.node)
+                .is_some_and(|of| of.has(Feature::History));
+        let for_history = replays.for_history(source, request);
         let requesting = async {
-            match replays.for_history(source, request) {
+            match for_history.filter(|_| has_history || *replays != Replays::WithHistory) {
                 Some(request) => control_stream::write(&mut send, &request).await?,
                 None if holder.is_some() => {
                     let request = CopyRequest::Replay {

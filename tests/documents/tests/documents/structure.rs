@@ -183,6 +183,53 @@ fn types_of_streams_have_few_methods_and_all_in_their_own_folder() {
     assert!(methods.is_empty(), "more than {MAX_METHODS} methods: {methods:?}");
 }
 
+/// The places below a module of a crate that have one of the words.
+fn places_with(name: &str, module: &str, words: &[&str]) -> Vec<String> {
+    let mut below = sources(name);
+    below.retain(|source| source.module.join("/").starts_with(module));
+    assert!(!below.is_empty(), "{name} has no {module}");
+    let mut places = Vec::new();
+    for source in below {
+        let has_word = |index: &usize| words.iter().any(|word| source.lines[*index].contains(word));
+        places.extend(
+            (0..source.lines.len())
+                .filter(has_word)
+                .map(|index| source.place(index)),
+        );
+    }
+    places
+}
+
+#[test]
+fn the_plan_of_a_replay_is_pure_and_gets_its_facts_from_one_place() {
+    let impure = places_with("protocol", "replay/plan", &["async ", "Mesh", "Broker", "::now("]);
+    assert!(impure.is_empty(), "{impure:#?}");
+    assert_eq!(places_with("mesh", "subscription/replay", &[".store("]).len(), 1);
+    let questions = [".members(", "absentees(", "Feature::", ".histories(", ".listings("];
+    let mut asking = places_with("mesh", "subscription/replay", &questions);
+    asking.extend(places_with("mesh", "subscription/search", &questions));
+    asking.retain(|place| !place.contains("/locate.rs"));
+    assert!(asking.is_empty(), "ask `Locator` instead: {asking:#?}");
+}
+
+#[test]
+fn types_of_subscriptions_have_few_methods() {
+    let mut methods = BTreeMap::new();
+    for (name, folder) in [("mesh", "subscription"), ("protocol", "replay")] {
+        for source in sources(name).iter().filter(|source| source.folder() == folder) {
+            for (index, line) in source.lines.iter().enumerate() {
+                if let Some(of) = implemented(line) {
+                    let functions = source.item(index).iter().filter_map(|line| declared(line, "fn"));
+                    *methods.entry(format!("{name}::{of}")).or_insert(0) += functions.count();
+                }
+            }
+        }
+    }
+    assert!(methods.contains_key("mesh::Run") && methods.contains_key("protocol::WriterPlan"));
+    methods.retain(|_, count| *count > MAX_METHODS);
+    assert!(methods.is_empty(), "more than {MAX_METHODS} methods: {methods:?}");
+}
+
 #[test]
 fn functions_of_streams_and_nats_are_short() {
     let mut long = Vec::new();

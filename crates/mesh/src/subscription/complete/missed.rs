@@ -6,10 +6,11 @@ use std::time::Duration;
 use bellwether_broker::Delivery;
 use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place};
 use bellwether_protocol::replay::ReplayStart;
+use bellwether_protocol::replay::plan::Availability;
 use tokio::time::{Instant, sleep};
 
-use crate::mesh::{Availability, Mesh};
-use crate::replay::{Replay, ReplayError};
+use crate::mesh::Mesh;
+use crate::replay::{Replay, ReplayError, Replays};
 use crate::subscription::delivered::last_of;
 
 /// Longest wait for the link to a node whose messages arrive already. The deliveries of all nodes wait meanwhile.
@@ -114,9 +115,14 @@ impl Missed {
             false => 0,
         };
         let (instance, patterns) = &self.subscribed;
-        Ok(self
-            .mesh
-            .replay(source, *instance, (patterns, None), self.start, through))
+        Ok(self.mesh.replay(
+            source,
+            *instance,
+            (patterns, None),
+            self.start,
+            through,
+            Replays::Retained,
+        ))
     }
 
     fn availability(&self) -> Availability {

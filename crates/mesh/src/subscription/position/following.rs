@@ -11,9 +11,10 @@ use bellwether_broker::{Moment, Progress};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, NodeId, Source, Timestamp};
 use bellwether_protocol::catch_up::begun_at;
+use bellwether_protocol::replay::plan::Fate;
 
 use super::{InstanceState, MAX_GONE, StreamPosition};
-use crate::lives::{Absentee, Fate};
+use crate::lives::Absentee;
 use crate::mesh::Mesh;
 use crate::resume_token::next_epoch;
 use crate::subscription::{FeedPosition, Subscription};

@@ -7,15 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::{Delivery, Gap, GapCause};
-use bellwether_message::{Epoch, MessageId, Pattern, Source, SubscriptionScope, Timestamp};
-use bellwether_protocol::replay::ReplayStart;
+use bellwether_message::{Epoch, MessageId, Pattern, Source, Timestamp};
+use bellwether_protocol::history::Survey;
+use bellwether_protocol::replay::plan::{Holder, Plan, Read, Request, Start};
 use tokio::time::{Instant, sleep};
 
-use super::history::HistoryPlan;
-use super::lost_epochs::Owed;
-use super::positions::Start;
-use super::sources::Absent;
-use super::{ReplayTask, Unsubscribed};
+use super::Locator;
+use super::feed::Feed;
 use crate::subscription::delivered::last_of;
 
 /// Time for which the node of the message is awaited: enough for a restart.
@@ -70,92 +68,90 @@ impl Undated {
     }
 }
 
-impl ReplayTask<'_> {
-    /// Sets the positions from which the first round reads.
-    pub(super) async fn begin_after(&mut self, id: MessageId) -> Result<(), Unsubscribed> {
-        let asked_at = self.broker.timestamp();
-        let published = match self.time_in_history(&id).await {
-            Some(time) => Some(Published::At(time)),
-            None => self.await_time_of(&id, asked_at).await,
-        };
-        if !matches!(published, Some(Published::At(_))) {
-            // Without a time, other feeds would begin days before the message.
-            self.history = HistoryPlan::default();
-        }
-        if published.is_none() {
-            self.incomplete.insert(id.node.clone());
-        }
+/// Sets the starts of the plan. Returns what has to be withheld, if the time of the message is unknown.
+pub(super) async fn begin(locator: &Locator, plan: &mut Plan, id: MessageId) -> Option<Undated> {
+    let asked_at = locator.broker.timestamp();
+    let published = match time_in_history(locator, &plan.coverage.survey, &id).await {
+        Some(time) => Some(Published::At(time)),
+        None => await_time_of(locator, &id, asked_at, plan.request.reads_history).await,
+    };
+    if !matches!(published, Some(Published::At(_))) {
+        // Without a time, other feeds would begin days before the message.
+        (plan.request.reads_history, plan.coverage.survey) = (false, Survey::default());
+    }
+    if published.is_none() {
+        plan.of(&id.node).on_lacking();
+    }
+    let (time, seq, before) = match published.unwrap_or(Published::Before(asked_at)) {
+        Published::At(time) => (Some(time), id.seq, None),
+        // So a gap names the message itself.
+        Published::LongAgo => (None, id.seq.saturating_sub(1), None),
         // No message is older than its epoch.
-        let not_before = start_of(id.epoch).filter(|start| *start <= asked_at);
-        let (time, seq) = match published.unwrap_or(Published::Before(asked_at)) {
-            Published::At(time) => (Some(time), id.seq),
-            // So a gap names the message itself.
-            Published::LongAgo => (None, id.seq.saturating_sub(1)),
-            Published::Before(before) => {
-                let (after, gaps) = (id.clone(), Vec::new());
-                self.undated = Some(Undated { after, before, gaps });
-                (not_before, id.seq)
-            }
-        };
-        let others = time.map_or(ReplayStart::Seq(1), |time| ReplayStart::Time(time.as_millis()));
-        if id.instance != self.instance {
-            return self.begin_at(others, time).await;
-        }
-        self.positions.default = Some(Start::in_any_epoch(others));
-        let MessageId { node, epoch, .. } = id;
-        self.account.default = Some(time.map_or(Owed::Retained, Owed::Since));
-        self.resume(vec![(Arc::new(Source { node, epoch }), seq)]).await
+        Published::Before(before) => (start_of(id.epoch).filter(|at| *at <= asked_at), id.seq, Some(before)),
+    };
+    plan.request.begin_at(time);
+    plan.request.is_undated = before.is_some();
+    if id.instance == locator.instance && plan.request.hosts.reads(&id.node) {
+        locator.look(&mut plan.coverage);
+        plan.of(&id.node).resume(id.epoch, Some(seq));
     }
+    let (after, gaps) = (id, Vec::new());
+    before.map(|before| Undated { after, before, gaps })
+}
 
-    /// Asks for the time of a message until its node, or a copy, answers. `None` if that takes too long, or the
-    /// node is away and no copy has answered.
-    async fn await_time_of(&mut self, id: &MessageId, now: Timestamp) -> Option<Published> {
-        let until = Instant::now() + AWAITED_FOR;
-        loop {
-            let published = self.time_of(id, now).await;
-            let may_return = self.mesh.is_some_and(|mesh| !mesh.is_away(&id.node));
-            if published.is_some() || !may_return || Instant::now() >= until {
-                return published;
-            }
-            sleep(ASK_AGAIN_AFTER).await;
-        }
-    }
+/// Opens a feed on all topics, and reads its first deliveries.
+async fn first_of(locator: &Locator, read: Read, reads_history: bool) -> Option<Feed> {
+    let mut feed = Feed::open(locator, read, (&[Pattern::new("*").ok()?], None), reads_history).await?;
+    feed.read().await.ok().map(|()| feed)
+}
 
-    /// Asks once for the time of a message. `None` without an answer.
-    async fn time_of(&mut self, id: &MessageId, now: Timestamp) -> Option<Published> {
-        // The message may be of another zone than the subscription.
-        let mesh = self.mesh.map(|mesh| mesh.in_scope(SubscriptionScope::Mesh));
-        let everything = (id.instance, vec![Pattern::new("*").ok()?]);
-        let mut reader = ReplayTask::new(self.broker, mesh.as_ref(), everything, self.items);
-        reader.only = Some(id.node.clone());
-        reader.history.is_read = self.history.is_read;
-        if let Some(mesh) = mesh.as_ref().filter(|_| reader.current_sources().is_empty()) {
-            let absent = mesh.absent_writers(id.instance).await;
-            reader.absent = absent.into_iter().map(Absent::from).collect();
-        }
-        let source = reader.current_sources().pop()?;
-        let start = Start {
-            epoch: id.epoch,
-            at: ReplayStart::Seq(id.seq),
-        };
-        let mut feed = reader.open_feed(&source, start, id.seq).await?;
-        feed.read().await.ok()?;
-        let later_epoch = feed
-            .reading
-            .as_ref()
-            .map(|read| read.epoch)
-            .filter(|read| *read > id.epoch);
-        // Of an earlier epoch in memory, a clean stop keeps only some messages, whatever their age.
-        let goes_by_age = id.epoch == source.epoch || self.broker.store(id.instance).is_some();
-        Some(match (later_epoch, feed.pop()) {
-            (Some(epoch), _) => Published::Before(start_of(epoch).map_or(now, |start| start.min(now))),
-            (None, Some(Delivery::Message(message))) if message.id() == *id => Published::At(message.timestamp()),
-            (None, Some(Delivery::Gap(gap))) if gap.cause == GapCause::BacklogOverrun && goes_by_age => {
-                Published::LongAgo
-            }
-            _ => Published::Before(now),
-        })
+/// When a message was published, if a piece of history has it.
+async fn time_in_history(locator: &Locator, survey: &Survey, id: &MessageId) -> Option<Timestamp> {
+    let (node, epoch, start) = (
+        id.node.clone(),
+        id.epoch,
+        Start::after(id.epoch, id.seq.checked_sub(1)?),
+    );
+    let route = (survey.route(&node, (epoch, start.at))).filter(|_| id.instance == locator.instance)?;
+    let read = Read::new(Arc::new(Source { node, epoch }), start, id.seq, Holder::Pieces(route));
+    match first_of(locator, read, true).await?.pop()? {
+        Delivery::Message(message) if message.id() == *id => Some(message.timestamp()),
+        _ => None,
     }
+}
+
+/// Asks for the time of a message until its node, or a copy, answers. `None` if that takes too long, or the node is away and no
+/// copy has answered.
+async fn await_time_of(locator: &Locator, id: &MessageId, now: Timestamp, reads_history: bool) -> Option<Published> {
+    let until = Instant::now() + AWAITED_FOR;
+    loop {
+        let published = time_of(locator, id, now, reads_history).await;
+        if published.is_some() || !locator.may_return(&id.node) || Instant::now() >= until {
+            return published;
+        }
+        sleep(ASK_AGAIN_AFTER).await;
+    }
+}
+
+/// Asks once for the time of a message. `None` without an answer.
+async fn time_of(locator: &Locator, id: &MessageId, now: Timestamp, reads_history: bool) -> Option<Published> {
+    // The message may be of another zone than the subscription.
+    let (mut locator, coverage) = locator.in_all_zones(id.instance);
+    let mut plan = Plan::new(Request::new(id.instance), coverage, &[]);
+    if plan.of(&id.node).read_message(id.epoch, id.seq).is_none() {
+        locator.find_copies(&mut plan.coverage).await;
+    }
+    let read = plan.of(&id.node).read_message(id.epoch, id.seq)?;
+    // Of an earlier epoch in memory, a clean stop keeps only some messages, whatever their age.
+    let goes_by_age = id.epoch == read.source.epoch || plan.of(&id.node).stores();
+    let mut feed = first_of(&locator, read, reads_history).await?;
+    let later = feed.progress.reading.take().filter(|read| read.epoch > id.epoch);
+    Some(match (later, feed.pop()) {
+        (Some(later), _) => Published::Before(start_of(later.epoch).map_or(now, |start| start.min(now))),
+        (None, Some(Delivery::Message(message))) if message.id() == *id => Published::At(message.timestamp()),
+        (None, Some(Delivery::Gap(gap))) if gap.cause == GapCause::BacklogOverrun && goes_by_age => Published::LongAgo,
+        _ => Published::Before(now),
+    })
 }
 
 /// When an epoch began. It is earlier only if the clock of the node was set back.

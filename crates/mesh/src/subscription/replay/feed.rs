@@ -1,38 +1,29 @@
 //! The feeds of one source while they are read, from this node or from peers.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use bellwether_broker::Delivery;
-use bellwether_message::{Source, Timestamp};
+use bellwether_message::{NodeId, Pattern, Timestamp};
+use bellwether_protocol::replay::plan::{Holder, Progress, Read};
+use bellwether_protocol::replay::{Query, ReplayCursor, Searched};
 
-use super::positions::Start;
+use super::Locator;
 use crate::history::PieceReader;
-use crate::replay::{LocalFeed, Replay, ReplayError};
+use crate::replay::{LocalFeed, Replay, ReplayError, Replays};
 
 /// The feeds of one source during a round, one after the other.
 pub(super) struct Feed {
-    /// The source in its present epoch.
-    pub(super) source: Arc<Source>,
+    pub(super) progress: Progress,
     parts: Parts,
-    /// Writer of the feed that is read: the source, in its present epoch or an earlier one. `None` until its node has
-    /// begun to answer.
-    pub(super) reading: Option<Arc<Source>>,
-    /// The last seq that was read or reported as missing; `None` if nothing was read.
-    pub(super) seen: Option<u64>,
     pub(super) ready: VecDeque<Delivery>,
-    pub(super) is_complete: bool,
-    /// Whether the feed may have had more messages at its end, which are lost.
-    pub(super) is_cut: bool,
-    pub(super) has_failed: bool,
-    /// No feed follows the feed that was read.
-    pub(super) is_over: bool,
+    /// Whether the round reads nothing more of the source.
+    pub(super) is_done: bool,
     /// The latest timestamp so far. A clock that was set back must not change the order of the feed.
     time: Timestamp,
 }
 
 /// The parts of a feed, as they are read.
-pub(super) enum Parts {
+enum Parts {
     /// From this node's own feed.
     Own(Box<LocalFeed>),
     /// From the answer of a peer.
@@ -42,40 +33,75 @@ pub(super) enum Parts {
 }
 
 impl Feed {
-    pub(super) fn new(source: &Arc<Source>, parts: Parts) -> Self {
+    /// Starts a read of the messages that match the patterns and the query. `None` if this node has no such feed of its own.
+    pub(super) async fn open(
+        at: &Locator,
+        read: Read,
+        (patterns, query): (&[Pattern], Option<Query>),
+        reads_history: bool,
+    ) -> Option<Self> {
+        let (progress, instance, through) = (Progress::of(&read), at.instance, read.through);
+        let (source, start, mesh) = (read.source, (read.start.epoch, read.start.at), at.mesh.as_ref());
+        let ask = |replays| {
+            let replay = mesh?.replay(&source, instance, (patterns, query.as_ref()), start, through, replays);
+            Some(Self::new(progress.clone(), Parts::Peer(replay)))
+        };
+        match read.holder {
+            Holder::Pieces(route) => {
+                let reader = PieceReader::new(mesh?, source.node.clone(), (instance, patterns.to_vec(), query), route);
+                return Some(Self::new(progress, Parts::Pieces(Box::new(reader))));
+            }
+            Holder::Copy(holder) => return ask(Replays::CopyAt(holder)),
+            Holder::Writer if source == *at.broker.source() => {}
+            Holder::Writer if reads_history => return ask(Replays::WithHistory),
+            Holder::Writer => return ask(Replays::Retained),
+        }
+        // Messages that this node's disk lacks are read from copies until they are back.
+        if let Some(mesh) = mesh
+            && mesh.lacks(instance, start).await
+            && let Some(mut copied) = ask(Replays::Retained)
+            && copied.begun().await.is_ok()
+        {
+            return Some(copied);
+        }
+        let (broker, patterns) = (at.broker.reading_history(reads_history), patterns.to_vec());
+        let opened = LocalFeed::open(&broker, instance, move |broker, is_awaited| {
+            let open = |start| ReplayCursor::new(broker, instance, &patterns, start, through, is_awaited);
+            ReplayCursor::search(query.as_ref(), Searched::Own(broker), start, is_awaited, open)
+        });
+        opened.await.map(|feed| Self::new(progress, Parts::Own(feed)))
+    }
+
+    fn new(mut progress: Progress, parts: Parts) -> Self {
+        progress.reading = match &parts {
+            Parts::Own(feed) => Some(feed.cursor.source().clone()),
+            Parts::Peer(_) => None,
+            Parts::Pieces(pieces) => Some(pieces.source.clone()),
+        };
         Self {
-            source: source.clone(),
-            reading: match &parts {
-                Parts::Own(feed) => Some(feed.cursor.source().clone()),
-                Parts::Peer(_) => None,
-                Parts::Pieces(pieces) => Some(pieces.source.clone()),
-            },
+            progress,
             parts,
-            seen: None,
             ready: VecDeque::new(),
-            is_complete: false,
-            is_cut: false,
-            has_failed: false,
-            is_over: false,
+            is_done: false,
             time: Timestamp::from_millis(i64::MIN),
         }
     }
 
-    /// Continues with the feed of a later epoch.
-    pub(super) fn continue_with(&mut self, next: Self) {
-        *self = Self {
-            time: self.time,
-            ..next
-        };
+    pub(super) fn node(&self) -> &NodeId {
+        &self.progress.source.node
     }
 
-    pub(super) fn is_from_pieces(&self) -> bool {
-        matches!(self.parts, Parts::Pieces(_))
+    /// Continues with the next read of the source, if there is one.
+    pub(super) fn continue_with(&mut self, next: Option<Self>) {
+        match next {
+            Some(next) => (self.progress, self.parts) = (next.progress, next.parts),
+            None => self.is_done = true,
+        }
     }
 
     /// Waits until it is known which feed is read.
     pub(super) async fn begun(&mut self) -> Result<(), ReplayError> {
-        match self.reading {
+        match self.progress.reading {
             Some(_) => Ok(()),
             None => self.read_part().await,
         }
@@ -83,7 +109,7 @@ impl Feed {
 
     /// Fills `ready`, unless the feed was read to its end.
     pub(super) async fn read(&mut self) -> Result<(), ReplayError> {
-        while self.ready.is_empty() && !self.is_complete {
+        while self.ready.is_empty() && !self.progress.is_complete {
             self.read_part().await?;
         }
         Ok(())
@@ -100,10 +126,10 @@ impl Feed {
             // Without a sender, the node is stopping.
             Parts::Peer(parts) => parts.recv().await.unwrap_or(Err(ReplayError::NotLinked))?,
         };
-        self.reading = Some(part.source);
-        self.seen = part.seen.or(self.seen);
+        self.progress.reading = Some(part.source);
+        self.progress.seen = part.seen.or(self.progress.seen);
         self.ready = part.deliveries;
-        (self.is_complete, self.is_cut) = (part.is_last, part.is_cut);
+        (self.progress.is_complete, self.progress.is_cut) = (part.is_last, part.is_cut);
         Ok(())
     }
 
@@ -118,16 +144,5 @@ impl Feed {
     pub(super) fn pop(&mut self) -> Option<Delivery> {
         self.time = self.next_time().max(self.time);
         self.ready.pop_front()
-    }
-
-    /// The position to continue from; `None` if nothing was read.
-    pub(super) fn position(&self) -> Option<Start> {
-        Some(Start::after(self.reading.as_ref()?, self.seen?))
-    }
-
-    /// Writer of the feed that is read, if that is an earlier epoch.
-    pub(super) fn past(&self) -> Option<Arc<Source>> {
-        let reading = self.reading.as_ref()?;
-        (reading.epoch < self.source.epoch).then(|| reading.clone())
     }
 }

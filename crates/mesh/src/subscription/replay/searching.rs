@@ -3,22 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, Live};
-use bellwether_message::{NodeId, Source, Timestamp};
-use bellwether_protocol::catch_up::begun_at;
+use bellwether_broker::Delivery;
+use bellwether_message::{Envelope, NodeId, Timestamp};
 use bellwether_protocol::replay::Query;
+use bellwether_protocol::replay::plan::Plan;
 
-use super::feed::Feed;
-use super::last_matches::{LastMatches, source_of_notice};
-use super::lost_epochs::Owed;
-use super::positions::Start;
-use super::{ReplayTask, Unsubscribed};
-use crate::subscription::ReplayFrom;
+use super::last_matches::{Finished, LastMatches, source_of_notice};
 use crate::subscription::search::Wanted;
 
 /// The state of a search during its replay.
 pub(super) struct Searching {
-    pub(super) wanted: Arc<Wanted>,
+    wanted: Arc<Wanted>,
     /// What the sources are asked. It has `last` only while they may count the matches themselves.
     asked: Query,
     /// Holds back all deliveries until the last matches are known.
@@ -57,120 +52,56 @@ impl Searching {
         last.push(delivery);
         None
     }
-}
 
-impl ReplayTask<'_> {
-    /// Delivers all retained matches, or the last of them, in one round. Returns the task that has done so.
-    pub(super) async fn search(new_task: impl Fn() -> Self, from: ReplayFrom) -> Result<Self, Unsubscribed> {
-        let mut task = new_task();
-        let may_repeat = task.selection.as_ref().is_none_or(|selection| !selection.has_memory());
-        task.read_matches(from.clone(), may_repeat).await?;
-        let search = task.search.as_ref();
-        if search.is_some_and(|search| search.has_withheld && search.asked.last.is_some()) {
-            // A source has counted messages that the subscriber does not get. Nothing was delivered yet.
-            task = new_task();
-            task.read_matches(from, false).await?;
-        }
-        task.deliver_last_matches().await?;
-        Ok(task)
+    /// Begins the round that reads all matches. The sources may count the last ones themselves.
+    pub(super) fn begin(&mut self, sources_count: bool, now: Timestamp) {
+        let count = self.wanted.query.last;
+        self.last = count.map(|count| LastMatches::new(count as usize, &self.wanted.filter, now));
+        self.asked.last = count.filter(|_| sources_count);
     }
 
-    async fn read_matches(&mut self, from: ReplayFrom, sources_count: bool) -> Result<(), Unsubscribed> {
-        if let Some(search) = &mut self.search {
-            let count = search.wanted.query.last;
-            search.last =
-                count.map(|count| LastMatches::new(count as usize, &search.wanted.filter, self.broker.timestamp()));
-            search.asked.last = count.filter(|_| sources_count);
-        }
-        let mut sink = self.prepare(from).await?;
-        // A member may have more than its copies. Other replays find that out in their next round.
-        let members = self.current_sources().into_iter().map(|source| source.node.clone());
-        self.incomplete
-            .extend(members.filter(|node| self.history.reads_copies_of(node)));
-        self.round(|_| Some(u64::MAX), &mut sink).await?;
-        self.report_uncopied().await
+    /// Whether a source has counted messages that the subscriber does not get.
+    pub(super) fn was_miscounted(&self) -> bool {
+        self.has_withheld && self.asked.last.is_some()
     }
 
-    async fn deliver_last_matches(&mut self) -> Result<(), Unsubscribed> {
-        let Some(search) = &mut self.search else { return Ok(()) };
-        let Some(last) = search.last.take() else { return Ok(()) };
-        search.asked.last = None;
+    /// Ends that round, and returns the deliveries that were held back.
+    pub(super) fn finish(&mut self, plan: &mut Plan) -> Option<Finished> {
+        let last = self.last.take()?;
+        self.asked.last = None;
         if let Some(time) = last.beginning() {
-            // Nodes that answer later are read from here on.
-            self.positions.postpone_to(time);
-            self.account.default = Some(Owed::Since(time));
+            plan.postpone_to(time);
         }
-        let (running, absent) = (self.current_sources(), self.mesh.map(|mesh| mesh.all_absentees()));
-        let was_over = |source: &Source, time: Timestamp| {
-            let mut running = running.iter().filter(|later| later.node == source.node);
-            let mut absent = absent
-                .iter()
-                .flatten()
-                .filter(|absent| absent.source.node == source.node);
-            running.any(|later| source.epoch < later.epoch && later.epoch < begun_at(time))
-                || absent.any(|absent| absent.fate.has_ended_before(time))
-        };
-        for delivery in last.finish(was_over) {
-            self.send_now(delivery).await?;
-        }
-        Ok(())
-    }
-
-    /// Where a running source goes on after the pieces of its present feed, if no later round may read that. With a full or
-    /// hanging disk, its newest messages are only in its backlog.
-    pub(super) fn start_after_pieces(&self, feed: &Feed) -> Option<Start> {
-        let is_due = self.search.as_ref()?.wanted.query.takes_one_round()
-            && feed.is_from_pieces()
-            && feed.past().is_none()
-            && self.current_sources().contains(&feed.source);
-        is_due.then(|| feed.position().or(self.positions.of(&feed.source)))?
+        let nodes = &plan.coverage.nodes;
+        Some(last.finish(|source, time| (nodes.get(&source.node)).is_some_and(|of| of.was_over(source.epoch, time))))
     }
 
     /// What the sources are asked, beside the patterns.
-    pub(super) fn query(&self) -> Option<Query> {
-        self.search.as_ref().map(|search| search.asked.clone())
+    pub(super) fn query(&self) -> Query {
+        self.asked.clone()
     }
 
-    /// Ends a search that no new messages follow.
-    pub(super) async fn end_search(&mut self) -> Result<(), Unsubscribed> {
-        let mut incomplete = self.lacking();
-        incomplete.retain(|node| self.search.as_ref().is_none_or(|search| !search.passed.contains(node)));
-        let end = Live {
-            instance: self.instance,
-            replayed: self.replayed,
-            incomplete,
-        };
-        self.send_now(Delivery::Live(end)).await
+    /// Whether a node was read to the end of the period.
+    pub(super) fn has_passed(&self, node: &NodeId) -> bool {
+        self.passed.contains(node)
     }
 
-    /// Whether a delivery matches, since a source may send more than was asked for, and is selected.
-    pub(super) fn matches(&mut self, delivery: &Delivery) -> bool {
-        let Delivery::Message(message) = delivery else {
-            return true;
-        };
-        let is_on_topic = self.patterns.iter().any(|pattern| pattern.receives(message.topic()));
-        let is_selected = || {
-            self.selection
-                .as_ref()
-                .is_none_or(|selection| selection.selects(message))
-        };
-        let Some(search) = &mut self.search else {
-            return is_on_topic && is_selected();
-        };
+    /// Whether the subscriber gets a message. Call it for each that is read.
+    pub(super) fn matches(&mut self, message: &Envelope, is_on_topic: bool, is_selected: impl Fn() -> bool) -> bool {
         let node = &message.source().node;
-        match search.wanted.filter.is_after_period(message) {
-            true => search.passed.insert(node.clone()),
-            false => search.passed.remove(node),
+        match self.wanted.filter.is_after_period(message) {
+            true => self.passed.insert(node.clone()),
+            false => self.passed.remove(node),
         };
-        search.wanted.times.on_message(message);
-        if let Some(last) = &mut search.last {
+        self.wanted.times.on_message(message);
+        if let Some(last) = &mut self.last {
             last.on_seen(message);
         }
-        if !is_on_topic || !search.wanted.matches(message) {
+        if !is_on_topic || !self.wanted.matches(message) {
             return false;
         }
         let is_selected = is_selected();
-        search.has_withheld |= !is_selected;
+        self.has_withheld |= !is_selected;
         is_selected
     }
 }
