@@ -282,6 +282,34 @@ async fn pieces_at_several_holders_are_joined_and_an_absent_piece_is_a_gap() {
     assert_eq!(fleet.logs(first, ALL).await, "a b lacks:n3");
 }
 
+/// No disk has taken the second line, so the copy has a hole, at which the resume waits.
+#[tokio::test(start_paused = true)]
+async fn a_resume_reads_the_rest_of_a_copy_once_the_writer_cannot_fill_its_hole() {
+    for is_forgotten in [false, true] {
+        let mut fleet = Fleet::with_history(&[""; 2]).await;
+        let first = fleet.log(2, "a").await;
+        for host in [1, 2] {
+            fleet.host(host).disk.set_full(true);
+        }
+        fleet.log(2, "b").await;
+        sleep(EVICTED_AFTER).await;
+        fleet.host(1).disk.set_full(false);
+        fleet.log(2, "c").await;
+        sleep(HEALED_WITHIN).await;
+        fleet.lose_power(&[2]).await;
+        sleep(HEALED_WITHIN).await;
+        let mut resumed = fleet.open(1, Logging, after(first)).await;
+        assert_eq!(replayed(&mut resumed).await, "lacks:n2");
+        if is_forgotten {
+            fleet.node(1).forget(&id(2)).await.unwrap();
+        } else {
+            fleet.host(2).disk = RecordedDisk::default();
+            fleet.start(2).await;
+        }
+        assert_eq!(replayed(&mut resumed).await, "gap:2-2 c cut", "{is_forgotten}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_resume_waits_for_a_member_instead_of_skipping_a_hole_in_its_copy() {
     let mut fleet = Fleet::with_history(&[""; 2]).await;

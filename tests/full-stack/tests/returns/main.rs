@@ -41,6 +41,10 @@ struct Hosted {
     disks: Vec<RecordedDisk>,
     /// Whether the nodes that start from now on have a copy of the instance on disk.
     has_copies: bool,
+    /// Whether the nodes keep history, as the program does.
+    has_history: bool,
+    /// The hosts that have `logging` on disk.
+    storing_logs: Vec<usize>,
     running: Vec<Option<(Node, HostSockets)>>,
 }
 
@@ -60,23 +64,29 @@ impl Hosted {
             folder: tempfile::tempdir().unwrap(),
             zones: zones.to_vec(),
             has_copies: false,
+            has_history: false,
+            storing_logs: Vec::new(),
             disks: zones.iter().map(|_| RecordedDisk::default()).collect(),
             running: zones.iter().map(|_| None).collect(),
         }
     }
 
     async fn linked(zones: &[&'static str]) -> Self {
-        let mut this = Self::new(zones);
-        for host in 1..=zones.len() {
-            this.start(host).await;
+        Self::new(zones).link().await
+    }
+
+    async fn link(mut self) -> Self {
+        let count = self.zones.len();
+        for host in 1..=count {
+            self.start(host).await;
         }
-        let nodes = || (1..=zones.len()).map(|host| this.node(host));
+        let nodes = || (1..=count).map(|host| self.node(host));
         let is_linked = |node: &Node| {
             let members = node.members().into_iter();
-            members.filter(|member| member.inbound && member.outbound).count() == zones.len()
+            members.filter(|member| member.inbound && member.outbound).count() == count
         };
         until("all are linked", || nodes().all(is_linked)).await;
-        this
+        self
     }
 
     fn node(&self, host: usize) -> &Node {
@@ -95,6 +105,12 @@ impl Hosted {
                 sockets: Arc::new(sockets.clone()),
                 clock: clock::of(host),
             });
+        if self.has_history {
+            builder = builder.history(1 << 30);
+        }
+        if self.storing_logs.contains(&host) {
+            builder = builder.instance(Instance::Logging, |logs| logs.storage = Storage::Disk);
+        }
         if self.zones != WITHOUT_SECRET {
             builder = builder.secrets([SECRET]).unwrap().listen(address_of(host));
         }
@@ -123,6 +139,12 @@ impl Hosted {
     async fn restart(&mut self, host: usize, crashes: bool) {
         self.end(host, crashes).await;
         self.start(host).await;
+    }
+
+    /// Deletes the data directory of a node that does not run.
+    fn wipe(&mut self, host: usize) {
+        self.disks[host - 1] = RecordedDisk::default();
+        std::fs::remove_dir_all(self.folder.path().join(host.to_string())).unwrap();
     }
 
     fn cut_off(&self, host: usize) -> u64 {

@@ -1,5 +1,6 @@
 //! Clients that look back or resume while hosts come and go: each is told what it lacks, and of no other loss.
 
+mod history;
 mod story;
 
 use std::task::{Context, Poll, Waker};
@@ -55,6 +56,9 @@ fn holds(zones: &[&'static str], story: &str) -> Played {
         "{story} in {zones:?}: {:#?}\n{violations:#?}",
         played.got
     );
+    for comparison in &played.comparisons {
+        assert!(comparison.agrees(), "{story} in {zones:?}: {comparison}");
+    }
     played
 }
 
@@ -308,15 +312,20 @@ fn random_story(seed: u64) -> String {
     steps.join(", ")
 }
 
-/// `READER_SEEDS=7..100` runs other seeds.
-#[test]
-fn random_stories_keep_the_guarantees() {
+/// Prints what the client gets, so that two versions can be compared. `READER_SEEDS=7..100` runs other seeds.
+fn hold_for_seeds(story: impl Fn(u64) -> String) {
     let seeds = std::env::var("READER_SEEDS").unwrap_or_else(|_| "1..6".to_owned());
     let (first, end) = seeds.split_once("..").expect("READER_SEEDS is FIRST..END");
     for seed in first.parse().unwrap()..end.parse().unwrap() {
-        println!("seed {seed}");
-        holds(if seed % 4 == 0 { &TWO_ZONES } else { &ONE_MESH }, &random_story(seed));
+        print!("seed {seed}: ");
+        let played = holds(if seed % 4 == 0 { &TWO_ZONES } else { &ONE_MESH }, &story(seed));
+        println!("{:?}", played.got);
     }
+}
+
+#[test]
+fn random_stories_keep_the_guarantees() {
+    hold_for_seeds(random_story);
 }
 
 #[test]

@@ -13,11 +13,9 @@ use bellwether_history::{Event, Kind, NodeEpoch};
 use bellwether_lock::Mutex;
 use tokio::task::JoinHandle;
 
+use super::history::{Comparison, Origin};
 use crate::subscribers::describe;
 use crate::*;
-
-/// Each step happens in an instance in memory, and in one on disk.
-pub(super) const INSTANCES: [Instance; 2] = [Instance::Events, AUDIT];
 
 /// What has happened in a story.
 pub(super) struct Played {
@@ -26,6 +24,8 @@ pub(super) struct Played {
     pub(super) got: [String; 2],
     /// For each instance: the last resume token.
     pub(super) cursors: [String; 2],
+    /// One for each instance and step `compare`.
+    pub(super) comparisons: Vec<Comparison>,
 }
 
 /// A client, which knows only the resume token of its last event.
@@ -38,6 +38,10 @@ struct Client {
 
 struct Stage {
     hosts: Hosted,
+    /// Each step happens in an instance in memory, and in one on disk.
+    instances: [Instance; 2],
+    origins: Vec<Origin>,
+    comparisons: Vec<Comparison>,
     record: Record,
     clients: [Arc<Mutex<Client>>; 2],
     /// The open subscriptions, each with its host and number.
@@ -52,10 +56,22 @@ struct Stage {
 /// - `sell H` publishes a message that matches, `chat H` one that does not;
 /// - `stop H`, `kill H`, `start H`, `restart H`, `forget H`, `cut H`, `heal`, `clock H SECONDS` and `wait SECONDS`;
 /// - `wipe H` deletes the data directory of a node that does not run, and `copies` turns these on for later starts;
-/// - `open H` subscribes or resumes, `replay H SECONDS` looks back, and `close` disconnects.
+/// - `open H` subscribes or resumes, `replay H SECONDS` looks back, and `close` disconnects;
+/// - `compare` reads the whole past in each way at each running host.
+///
+/// A first step `history H…` gives all hosts history, and takes `logging` in place of `events`. The named hosts store it.
 pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
+    let (mut hosts, mut steps) = (Hosted::new(zones), story.split(", ").peekable());
+    let mut instances = [Instance::Events, AUDIT];
+    if let Some(first) = steps.next_if(|step| step.starts_with("history")) {
+        hosts.storing_logs = first.split(' ').skip(1).map(|host| host.parse().unwrap()).collect();
+        (hosts.has_history, instances[0]) = (true, Instance::Logging);
+    }
     let mut stage = Stage {
-        hosts: Hosted::linked(zones).await,
+        hosts: hosts.link().await,
+        instances,
+        origins: Vec::new(),
+        comparisons: Vec::new(),
         record: Record::default(),
         clients: Default::default(),
         reading: Vec::new(),
@@ -65,7 +81,10 @@ pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
     };
     (1..=zones.len()).for_each(|host| stage.note(host, Kind::Start {}));
     sleep(Duration::from_secs(2)).await;
-    for step in story.split(", ") {
+    for instance in instances.into_iter().filter(|_| story.contains("compare")) {
+        stage.origins.push(Origin::now(&stage.hosts, instance).await);
+    }
+    for step in steps {
         stage.take(step).await;
         sleep(Duration::from_millis(500)).await;
     }
@@ -73,6 +92,7 @@ pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
     stage.record.driver_event(Kind::Quiet {});
     let clients = stage.clients.map(|client| std::mem::take(&mut *client.lock()));
     Played {
+        comparisons: stage.comparisons,
         events: stage.record.take().0,
         got: clients.each_ref().map(|client| client.got.join(" ")),
         cursors: clients.map(|client| client.cursor.unwrap_or_default().1),
@@ -102,10 +122,7 @@ impl Stage {
                 sleep(Duration::from_secs(2)).await;
             }
             "copies" => self.hosts.has_copies = true,
-            "wipe" => {
-                self.hosts.disks[host() - 1] = RecordedDisk::default();
-                std::fs::remove_dir_all(self.hosts.folder.path().join(words[1])).unwrap();
-            }
+            "wipe" => self.hosts.wipe(host()),
             "forget" => {
                 let node = NodeId::new(&format!("n{}", host())).unwrap();
                 self.hosts.node(HUB).forget(&node).await.unwrap();
@@ -125,6 +142,11 @@ impl Stage {
             "wait" => sleep(time()).await,
             "open" => self.open(host(), None).await,
             "replay" => self.open(host(), Some(time())).await,
+            "compare" => {
+                for origin in &self.origins {
+                    self.comparisons.push(origin.compare(&self.hosts).await);
+                }
+            }
             "close" => self.close(),
             other => panic!("{other}"),
         }
@@ -141,7 +163,7 @@ impl Stage {
 
     async fn publish(&mut self, host: usize, topic: &str) {
         let payload = self.sold.to_string();
-        for instance in INSTANCES {
+        for instance in self.instances {
             self.calls += 1;
             let (node, call) = (self.hosts.node(host), self.calls);
             self.note(
@@ -179,7 +201,7 @@ impl Stage {
 
     async fn open(&mut self, host: usize, looks_back: Option<Duration>) {
         self.close();
-        for (instance, client) in INSTANCES.into_iter().zip(self.clients.clone()) {
+        for (instance, client) in self.instances.into_iter().zip(self.clients.clone()) {
             let sub = self.record.next_subscription();
             let resumed = client.lock().cursor.take().filter(|_| looks_back.is_none());
             let from = match (&resumed, looks_back) {
@@ -207,11 +229,19 @@ impl Stage {
 }
 
 pub(super) async fn subscribe(node: &Node, instance: Instance, from: &str) -> (ClientSubscription, Subscribed) {
+    subscribe_with(node, instance, from, SubscriptionFilter::default()).await
+}
+
+pub(super) async fn subscribe_with(
+    node: &Node,
+    instance: Instance,
+    from: &str,
+    filter: SubscriptionFilter,
+) -> (ClientSubscription, Subscribed) {
     let caller = Access::open().authenticate(Credentials::Anonymous, Timestamp::now());
     let session = Arc::new(caller.unwrap().open_session().unwrap());
     let wanted = BTreeMap::from([(instance, patterns().into())]);
-    let (from, all) = (from.parse().unwrap(), SubscriptionFilter::default());
-    let opening = ClientSubscription::open(node.clone(), session, wanted, from, all, true);
+    let opening = ClientSubscription::open(node.clone(), session, wanted, from.parse().unwrap(), filter, true);
     opening.await.unwrap()
 }
 
