@@ -53,7 +53,7 @@ impl WriterPlan<'_> {
             _ => past.is_some() || self.standing.past.is_none_or(|over| over.epoch != *epoch),
         });
         if let (Owed::Unnamed(_), Some(time)) = (owed, by_its_clock) {
-            self.place_unnamed(present, time, running);
+            self.place_unnamed(present, time, running, &told.ends);
         }
         let mut epochs = self.seen_epochs(owed);
         // A disk has nothing of an epoch without messages.
@@ -72,13 +72,17 @@ impl WriterPlan<'_> {
     }
 
     /// Sets the start of a writer that a token of this time does not name. The epoch `running` had begun before the token.
-    fn place_unnamed(&mut self, present: Epoch, time: Timestamp, running: Option<Epoch>) {
+    fn place_unnamed(&mut self, present: Epoch, time: Timestamp, running: Option<Epoch>, ends: &[(Epoch, FeedEnd)]) {
         if self.writer.feeds.values().any(|feed| feed.has_begun) {
             return;
         }
         // On disk, a token leaves out only nodes that are long gone: their last epoch may have been delivered.
         let (survey, names_all) = (&self.coverage.survey, self.coverage.is_stored_here && self.stores());
-        let running = running.filter(|epoch| !names_all && !survey.ends_before(&self.node, *epoch, time));
+        let running = running.filter(|epoch| match ends.iter().find(|(ended, _)| ended == epoch) {
+            _ if !self.stores() => !survey.ends_before(&self.node, *epoch, time),
+            Some((_, end)) => !end.is_before(time),
+            None => !names_all,
+        });
         let usual = self.start(present).filter(|_| names_all).map(|start| start.epoch);
         let candidates = [running, usual, self.first_listed(Start::since(time)), Some(present)];
         let first = candidates.into_iter().flatten().fold(begun_at(time).next(), Epoch::min);
