@@ -5,16 +5,19 @@
 
 mod allowance;
 mod holder;
+mod holes;
 mod pieces;
 
 use bellwether_message::codec::{Decode, Encode};
 use bellwether_message::{StreamHeader, Timestamp};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 pub use self::allowance::Allowance;
 pub use self::holder::{Candidate, HolderChoice};
+pub use self::holes::Holes;
 pub use self::pieces::{HeldPiece, Listing, Piece, Route, Survey};
 use crate::control;
+use crate::frame::{Frame, FrameParser, put_message};
 use crate::replay::ReplayRequest;
 
 /// First byte of a [`HistoryRequest`].
@@ -68,6 +71,22 @@ impl Addition {
     /// Whether this is the end of the feed.
     pub fn is_end(&self) -> bool {
         self.last < self.first
+    }
+
+    /// Leaves out the messages from `seq` on, which must be above the first seq.
+    pub fn end_before(&mut self, seq: u64) {
+        if self.last < seq {
+            return;
+        }
+        let (mut parser, mut kept) = (FrameParser::default(), BytesMut::new());
+        parser.push(self.frames.concat().into());
+        for _ in self.first..seq {
+            let Ok(Some(Frame::Message { delta, body })) = parser.next_frame() else {
+                break;
+            };
+            put_message(delta, body, &mut kept);
+        }
+        (self.last, self.frames) = (seq - 1, vec![kept.freeze()]);
     }
 
     /// A control frame with all other fields, followed by the frames of the messages.

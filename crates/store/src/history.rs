@@ -110,10 +110,31 @@ impl HistoryFiles {
     /// Any error of the file system; [`ErrorKind::StorageFull`] also if history has to leave the free space to others.
     pub fn add(&self, addition: &Addition, now: Timestamp) -> io::Result<u64> {
         let mut writing = self.writing.lock();
+        let (folder, file_bytes) = self.folder_with_room(&mut writing, addition, now)?;
+        folder.add(addition, file_bytes, now)
+    }
+
+    /// Adds messages in a hole, up to the next file. Returns a seq before which all of them are here.
+    ///
+    /// # Errors
+    /// As for [`add`](Self::add).
+    pub fn fill(&self, addition: Addition, now: Timestamp) -> io::Result<u64> {
+        let mut writing = self.writing.lock();
+        let (folder, file_bytes) = self.folder_with_room(&mut writing, &addition, now)?;
+        folder.fill(addition, file_bytes, now)
+    }
+
+    /// Makes room for an addition. Returns its folder, and the size at which a file ends.
+    fn folder_with_room<'a>(
+        &self,
+        writing: &'a mut Writing,
+        addition: &Addition,
+        now: Timestamp,
+    ) -> io::Result<(&'a mut Folder, u64)> {
         let key = (addition.stream.instance, addition.stream.source.node.clone());
-        let budget = self.make_room(&mut writing, Some(addition.bytes()), now)?;
+        let budget = self.make_room(writing, Some(addition.bytes()), now)?;
         let file_bytes = budget.file_bytes(writing.folders.len());
-        self.folder(&mut writing, &key)?.add(addition, file_bytes, now)
+        Ok((self.folder(writing, &key)?, file_bytes))
     }
 
     /// Deletes files that exceed the budget, or take space that others may need. Returns when to do that again.
@@ -275,11 +296,16 @@ fn pieces_of(log: &FeedLog, start: Timestamp) -> Vec<Piece> {
             continue;
         };
         let before = pieces.pop_if(|before| before.epoch == file.epoch && before.last + 1 >= file.first);
+        // A hole that was filled later may have later times than the files after it, if the clock was set back.
+        let latest_ms = end
+            .latest
+            .as_millis()
+            .max(before.map_or(i64::MIN, |before| before.latest_ms));
         pieces.push(Piece {
             epoch: file.epoch,
             first: before.map_or(file.first, |before| before.first),
             last: end.last,
-            latest_ms: end.latest.as_millis(),
+            latest_ms,
             is_final: end.is_final,
         });
     }

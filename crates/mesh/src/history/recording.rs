@@ -1,25 +1,27 @@
 //! Adds new messages to the history on this node's disk, and to the copy at a holder.
 //!
 //! Each of the two is a cursor on the backlog that holds nothing back. What leaves the backlog before it is added becomes a hole.
+//! The copy gets the newest messages first. Its holes are filled afterwards, from the backlog or from this node's disk.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{BatchTail, InstanceSettings};
+use bellwether_broker::{BatchTail, FeedStore, InstanceSettings, Stored, StoredFeed};
 use bellwether_message::{Instance, KeyId, NodeId, Source, StreamHeader, Timestamp};
 use bellwether_protocol::feature::Feature;
-use bellwether_protocol::history::{Addition, Allowance, Candidate, HolderChoice, Limits};
+use bellwether_protocol::frame::put_message;
+use bellwether_protocol::history::{Addition, Allowance, Candidate, HolderChoice, Holes, Limits};
 use bellwether_protocol::life::Life;
 use bellwether_protocol::member::MemberState;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval};
+use tokio::time::{Instant, Interval, timeout};
 
 use super::NodeHistory;
-use super::serving::{LIMITS, additions};
+use super::serving::{LIMITS, additions, fillings};
 use crate::mesh::Mesh;
-use crate::questions::Raw;
+use crate::questions::{NoAnswer, Raw};
 
 /// An addition ends once it has this many bytes.
 const ADDITION_BYTES: u64 = 256 * 1024;
@@ -29,6 +31,13 @@ const BEHIND_AFTER: Duration = Duration::from_secs(1);
 
 /// Interval at which an idle writer checks that its holder is still there.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
+
+/// Pauses in the filling of holes: after a failure, and after a refusal, which a holder of 0.5.0 will repeat.
+const FILL_AFTER_FAILURE: Duration = Duration::from_secs(3);
+const FILL_AFTER_REFUSAL: Duration = Duration::from_secs(60);
+
+/// Maximum number of batches that are taken from the backlog for one addition to a hole.
+const FILLED_BATCHES: usize = 1_024;
 
 /// Runs until the node stops, and the ends of the feeds are added.
 pub(super) async fn run(history: &Arc<NodeHistory>, mesh: Option<&Mesh>, mut ticks: Interval) {
@@ -51,6 +60,7 @@ pub(super) async fn run(history: &Arc<NodeHistory>, mesh: Option<&Mesh>, mut tic
         for mut recorder in idle.extract_if(.., |recorder| recorder.is_due()) {
             busy.spawn(async move {
                 recorder.record().await;
+                recorder.fill().await;
                 recorder
             });
         }
@@ -84,6 +94,9 @@ struct Sending {
     choice: HolderChoice,
     holder: Option<NodeId>,
     chosen_at: Instant,
+    holes: Holes,
+    /// No hole is filled before this time.
+    fills_at: Instant,
 }
 
 impl Recorder {
@@ -94,6 +107,8 @@ impl Recorder {
             choice: HolderChoice::default(),
             holder: None,
             chosen_at: started,
+            holes: Holes::default(),
+            fills_at: started,
         };
         Self {
             history: history.clone(),
@@ -114,7 +129,9 @@ impl Recorder {
             // A client may have put the instance on disk.
             return has_news(self.next) && broker.store(self.instance).is_none();
         };
-        if !has_news(self.next) && (backlog.head == 0 || copy.chosen_at.elapsed() < CHECK_EVERY) {
+        copy.holes.skip_to(backlog.oldest);
+        let may_fill = copy.holes.first().is_some() && Instant::now() >= copy.fills_at;
+        if !has_news(self.next) && !may_fill && (backlog.head == 0 || copy.chosen_at.elapsed() < CHECK_EVERY) {
             return false;
         }
         let holder = copy
@@ -122,13 +139,13 @@ impl Recorder {
             .choose(&broker.source().node, &candidates(&copy.mesh), self.started.elapsed());
         if holder != copy.holder {
             // The previous holder may never return, so the next gets all that is still in memory.
-            self.next = 1;
+            (self.next, copy.fills_at) = (1, Instant::now());
         }
         if holder.is_none() || !has_news(self.next) {
             self.history.is_copied.lock().insert(self.instance, holder.is_some());
         }
         (copy.holder, copy.chosen_at) = (holder, Instant::now());
-        copy.holder.is_some() && has_news(self.next)
+        copy.holder.is_some() && (may_fill || has_news(self.next))
     }
 
     /// Adds the messages that wait now, as far as the allowance goes.
@@ -142,7 +159,7 @@ impl Recorder {
             .allowance
             .newest(&sizes, self.history.stopping.is_cancelled(), self.started.elapsed());
         waiting.drain(..waiting.len() - allowed);
-        while let Some(addition) = self.take_addition(&mut waiting) {
+        while let Some(addition) = self.take_addition(&mut waiting, frames_of) {
             let (last, bytes) = (addition.last, addition.bytes());
             let Some(next) = self.add(addition).await else { return };
             self.next = next;
@@ -155,6 +172,82 @@ impl Recorder {
                 return self.allowance.give_up_burst(self.started.elapsed());
             }
         }
+    }
+
+    /// Sends one addition from the oldest hole of the copy, if new messages have left enough of the allowance.
+    async fn fill(&mut self) {
+        let began = Instant::now();
+        let Some(copy) = &self.copy else { return };
+        let Some((hole, holder)) = copy.holes.first().zip(copy.holder.as_ref()) else {
+            return;
+        };
+        if began < copy.fills_at || !self.allowance.has_spare(self.started.elapsed()) {
+            return;
+        }
+        let filled = match self.read_from(hole.start).await {
+            None => Err(FILL_AFTER_FAILURE),
+            Some((first, mut batches)) => match self.take_addition(&mut batches, framed).filter(|_| first < hole.end) {
+                None => Ok(first),
+                Some(mut addition) => {
+                    addition.end_before(hole.end);
+                    self.allowance.spend(addition.bytes(), self.started.elapsed());
+                    match copy
+                        .mesh
+                        .ask(&fillings(self.instance), holder, &Raw(addition.encode()))
+                        .await
+                    {
+                        Ok(next) => {
+                            // If the hole was at the end, the end of the feed has to follow it.
+                            self.next = self.next.max(next);
+                            Ok(next)
+                        }
+                        Err(NoAnswer::Refused) => Err(FILL_AFTER_REFUSAL),
+                        Err(_) => Err(FILL_AFTER_FAILURE),
+                    }
+                }
+            },
+        };
+        let Some(copy) = &mut self.copy else { return };
+        if let Ok(next) = filled {
+            copy.holes.close_before(next);
+        }
+        // On a slow line, old messages take at most half of the time.
+        copy.fills_at = Instant::now() + filled.err().unwrap_or(began.elapsed());
+    }
+
+    /// The first seq from `seq` on that this node may still have, and consecutive messages from there. `None` if the disk cannot
+    /// be read at present.
+    async fn read_from(&self, seq: u64) -> Option<(u64, Vec<BatchTail>)> {
+        let (broker, mut batches) = (&self.history.broker, Vec::new());
+        let oldest = broker
+            .read_batches(self.instance, seq, FILLED_BATCHES, &mut batches)
+            .oldest;
+        if seq >= oldest {
+            return Some((seq, batches));
+        }
+        let own = broker.source();
+        let feed = match broker.store(self.instance) {
+            Some(store) => store.open(own.epoch, seq),
+            None => self
+                .history
+                .log(self.instance, &own.node)
+                .and_then(|log| FeedStore::open(&log, own.epoch, seq)),
+        };
+        if let Some(feed) = feed {
+            if self.history.hangs() {
+                return None;
+            }
+            let reading = self.history.change(move |_, _| read_consecutive(feed));
+            let stored = timeout(BEHIND_AFTER, reading).await.ok()?.ok()?;
+            if let Some(first) = stored
+                .first()
+                .map(|tail| tail.batch.seq_at(0))
+                .filter(|first| *first < oldest)
+            {
+                return Some((first, stored));
+            }
+        }
+        Some((oldest, batches))
     }
 
     /// Adds the last messages, and the end of the feed.
@@ -173,7 +266,7 @@ impl Recorder {
     }
 
     /// Takes the first messages that are signed with one key.
-    fn take_addition(&self, waiting: &mut Vec<BatchTail>) -> Option<Addition> {
+    fn take_addition(&self, waiting: &mut Vec<BatchTail>, frames_of: fn(&BatchTail) -> Bytes) -> Option<Addition> {
         let first = waiting.first()?;
         let (key, mut bytes) = (first.batch.key(), 0);
         let mut addition = self.empty_addition(first.batch.seq_at(first.from), key);
@@ -226,15 +319,48 @@ impl Recorder {
             .await
             .ok();
         self.history.is_copied.lock().insert(self.instance, next.is_some());
-        if next.is_none() {
-            copy.choice.on_failed(holder, self.started.elapsed());
+        match next {
+            Some(next) if next == addition.last + 1 => copy.holes.on_appended(addition.first, addition.last),
+            Some(next) => copy.holes.skip_to(next),
+            None => {
+                copy.choice.on_failed(holder, self.started.elapsed());
+                copy.fills_at = Instant::now() + FILL_AFTER_FAILURE;
+            }
         }
         next
     }
 }
 
+/// Reads the next messages that a feed has, up to a hole or the size of an addition.
+fn read_consecutive(mut feed: Box<dyn StoredFeed>) -> io::Result<Vec<BatchTail>> {
+    let (mut batches, mut bytes) = (Vec::new(), 0);
+    while bytes < ADDITION_BYTES {
+        match feed.read()? {
+            Some(Stored::Messages(batch)) => {
+                bytes += batch
+                    .envelopes()
+                    .map(|message| message.body().len() as u64)
+                    .sum::<u64>();
+                batches.push(BatchTail { batch, from: 0 });
+            }
+            Some(Stored::Missing { .. }) if batches.is_empty() => {}
+            _ => break,
+        }
+    }
+    Ok(batches)
+}
+
 fn frames_of(tail: &BatchTail) -> Bytes {
     tail.batch.frames(tail.from..tail.batch.len())
+}
+
+/// Copies messages into frames. A batch that was read from disk has only their bodies.
+fn framed(tail: &BatchTail) -> Bytes {
+    let mut frames = BytesMut::new();
+    for message in tail.batch.envelopes().skip(tail.from) {
+        put_message(1, message.body(), &mut frames);
+    }
+    frames.freeze()
 }
 
 /// The nodes that can hold a copy for this node.
@@ -279,7 +405,7 @@ impl NodeHistory {
     /// makes none, and former holders get none. Never returns.
     pub(super) async fn announce_limits(self: &Arc<Self>, mesh: Option<&Mesh>, mut ticks: Interval) {
         if let Some(mesh) = mesh {
-            let _ = tokio::time::timeout(CHECK_EVERY, mesh.joined()).await;
+            let _ = timeout(CHECK_EVERY, mesh.joined()).await;
         }
         let mut announced = Instance::ALL.map(|instance| (instance, Limits::default()));
         loop {

@@ -34,6 +34,12 @@ pub(super) fn additions(instance: Instance) -> Subject<Raw, u64> {
     Subject::new("history-addition", Lane::of(instance)).within(HANGS_AFTER)
 }
 
+/// An [`Addition`] that lies in a hole of a copy, answered like [`additions`]. Nodes of 0.5.0 refuse this subject. As an ordinary
+/// addition, they would discard the messages and answer with success.
+pub(super) fn fillings(instance: Instance) -> Subject<Raw, u64> {
+    Subject::new("history-filling", Lane::of(instance)).within(HANGS_AFTER)
+}
+
 impl Mesh {
     pub(crate) fn answer_for_history(&self) {
         let Some(history) = &self.shared.history else { return };
@@ -60,6 +66,8 @@ impl Mesh {
         let here = history.clone();
         // The instance only selects the lane.
         self.answer(&additions(Instance::Logging), move |bytes| here.clone().hold(bytes));
+        let here = history.clone();
+        self.answer(&fillings(Instance::Logging), move |bytes| here.clone().fill(bytes));
     }
 
     /// Asks nodes, which may include this one, what they have of the history of an instance. Leaves out those that keep none, or
@@ -92,14 +100,20 @@ impl Mesh {
 }
 
 impl NodeHistory {
-    async fn hold(self: Arc<Self>, Raw(bytes): Raw) -> Option<u64> {
+    async fn hold(self: Arc<Self>, bytes: Raw) -> Option<u64> {
+        self.add(self.accept(bytes)?).await.ok()
+    }
+
+    async fn fill(self: Arc<Self>, bytes: Raw) -> Option<u64> {
+        let addition = self.accept(bytes).filter(|addition| !addition.is_end())?;
+        self.change(move |files, now| files.fill(addition, now)).await.ok()
+    }
+
+    fn accept(&self, Raw(bytes): Raw) -> Option<Addition> {
         let addition = Addition::decode(&bytes.into())?;
         let is_held =
             self.copied.contains(&addition.stream.instance) && addition.stream.source.node != self.broker.source().node;
-        match is_held && !self.hangs() {
-            true => self.add(addition).await.ok(),
-            false => None,
-        }
+        (is_held && !self.hangs()).then_some(addition)
     }
 
     async fn listing(&self, instance: Instance) -> Option<Listing> {

@@ -46,6 +46,11 @@ impl Allowance {
         }
     }
 
+    /// Whether older messages may be taken now. Half of the burst is kept for new messages.
+    pub fn has_spare(&self, now: Duration) -> bool {
+        self.full_at <= now + self.burst / 2
+    }
+
     /// Records that bytes were taken.
     pub fn spend(&mut self, bytes: u64, now: Duration) {
         self.full_at = self.full_at.max(now) + Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);

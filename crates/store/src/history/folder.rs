@@ -34,7 +34,10 @@ pub(super) struct Folder {
     /// The bytes of the files, and their number.
     pub(super) size: (u64, usize),
     limits: Limits,
+    /// The file at the end of the newest feed.
     open: Option<OpenFile>,
+    /// The file in a hole that is being filled.
+    filling: Option<OpenFile>,
 }
 
 /// The file that is appended to. It has no file descriptor in between: a node may hold the copies of hundreds of hosts.
@@ -59,27 +62,54 @@ impl Folder {
             log,
             clock,
             open: None,
+            filling: None,
         })
     }
 
     /// See [`HistoryFiles::add`](super::HistoryFiles::add).
     pub(super) fn add(&mut self, addition: &Addition, file_bytes: u64, now: Timestamp) -> io::Result<u64> {
+        self.forget_pruned()?;
+        let newest = self.log.segment_at(addition.stream.source.epoch, u64::MAX);
+        self.write_after(newest, |this| &mut this.open, addition, file_bytes, now)
+    }
+
+    /// See [`HistoryFiles::fill`](super::HistoryFiles::fill).
+    pub(super) fn fill(&mut self, mut addition: Addition, file_bytes: u64, now: Timestamp) -> io::Result<u64> {
+        self.forget_pruned()?;
+        let (epoch, first) = (addition.stream.source.epoch, addition.first);
+        let Some(after) = self.log.segment_after(&Segment::new((epoch, first), 0)) else {
+            return self.add(&addition, file_bytes, now);
+        };
+        addition.end_before(after.first);
+        let before = self.log.segment_at(epoch, first).filter(|file| file.first <= first);
+        let next = self.write_after(before, |this| &mut this.filling, &addition, file_bytes, now)?;
+        self.filling.take_if(|_| next >= after.first);
+        Ok(next)
+    }
+
+    /// Appends to the file `before` if that is open in `slot` and has room, or else begins a file.
+    fn write_after(
+        &mut self,
+        before: Option<Segment>,
+        slot: fn(&mut Self) -> &mut Option<OpenFile>,
+        addition: &Addition,
+        file_bytes: u64,
+        now: Timestamp,
+    ) -> io::Result<u64> {
         let &Addition {
             first, last, latest, ..
         } = addition;
         let (stream, frames) = (&addition.stream, &addition.frames);
         let place = (stream.source.epoch, first);
-        self.forget_pruned()?;
-        let newest = self.log.segment_at(place.0, u64::MAX);
-        let end = newest.map_or(Ok(None), |newest| self.log.find_end(&newest))?;
-        let next = end.map_or(newest.map_or(1, |newest| newest.first), |end| end.last + 1);
+        let end = before.map_or(Ok(None), |before| self.log.find_end(&before))?;
+        let next = end.map_or(before.map_or(1, |before| before.first), |end| end.last + 1);
         let follows = end.is_some() && first == next;
         if first < next || addition.is_end() && !follows {
             return Ok(next);
         }
-        let open = self.open.take().zip(newest).filter(|(open, newest)| {
-            let is_full = newest.bytes >= file_bytes || self.has_its_share(newest, now.since(open.began));
-            follows && open.place == newest.place() && (!is_full || addition.is_end())
+        let open = slot(self).take().zip(before).filter(|(open, before)| {
+            let is_full = before.bytes >= file_bytes || self.has_its_share(before, now.since(open.began));
+            follows && open.place == before.place() && (!is_full || addition.is_end())
         });
         let mut open = match open {
             Some((open, _)) => open,
@@ -111,7 +141,8 @@ impl Folder {
             return Err(err.into_source());
         }
         open.writer.close();
-        (self.open, self.size) = (Some(open), (self.log.bytes(), self.log.file_count()));
+        *slot(self) = Some(open);
+        self.size = (self.log.bytes(), self.log.file_count());
         self.log.on_added(latest);
         Ok(last + 1)
     }

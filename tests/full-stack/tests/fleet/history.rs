@@ -318,11 +318,14 @@ async fn a_resume_waits_for_a_member_instead_of_skipping_a_hole_in_its_copy() {
     fleet.host(1).disk.set_full(true);
     let in_hole = now();
     fleet.log(2, "c").await;
+    // The writer cannot read its disk to fill the hole.
+    fleet.host(2).disk.fail_reads(Some(1));
     sleep(EVICTED_AFTER).await;
     fleet.host(1).disk.set_full(false);
     fleet.log(2, "d").await;
     sleep(HEALED_WITHIN).await;
     let cut = fleet.cut(&[1], &[2]);
+    fleet.host(2).disk.fail_reads(None);
     sleep(HEALED_WITHIN).await;
     fleet.log(2, "e").await;
     let (mut resumed, mut by_time) = (
@@ -334,6 +337,48 @@ async fn a_resume_waits_for_a_member_instead_of_skipping_a_hole_in_its_copy() {
     fleet.net.lift(cut);
     assert_eq!(replayed(&mut resumed).await, "c d e");
     assert_eq!(replayed(&mut by_time).await, "e");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_gets_the_newest_lines_of_a_cut_first_and_then_the_others() {
+    // Beyond the burst of the copy, and beyond the age of the backlog.
+    for (megabytes, cut_for, is_quiet) in [
+        (10, 20 * SECOND, false),
+        (1, EVICTED_AFTER, false),
+        (0, EVICTED_AFTER, true),
+    ] {
+        let mut fleet = Fleet::with_history(&[""; 2]).await;
+        fleet.log(2, "before").await;
+        let cut = fleet.cut(&[1], &[2]);
+        sleep(HEALED_WITHIN).await;
+        fleet.log(2, "cause").await;
+        let noise = Draft::new(Topic::new("noise").unwrap(), "e").text("x".repeat(MIB / 16));
+        for _ in 0..16 * megabytes {
+            fleet.node(2).publish(Logging, &noise).unwrap();
+        }
+        sleep(cut_for).await;
+        if !is_quiet {
+            fleet.log(2, "newest").await;
+        }
+        fleet.net.lift(cut);
+        fleet.is_one_mesh_after("the cut").await;
+        sleep(20 * SECOND).await;
+        fleet.terminate(&[2]).await;
+        let expected = if is_quiet {
+            "before cause end"
+        } else {
+            "before cause newest end"
+        };
+        assert_eq!(fleet.logs(1, ALL).await, expected, "{megabytes} MiB");
+        let operations = fleet.host(1).disk.operations();
+        let written_at = |text: &str| {
+            operations.iter().position(|operation| {
+                matches!(operation, Operation::Write { file, bytes, .. }
+                    if file.contains("/logging/n2/") && String::from_utf8_lossy(bytes).contains(text))
+            })
+        };
+        assert!(written_at("newest") < written_at("cause"));
+    }
 }
 
 #[tokio::test(start_paused = true)]
