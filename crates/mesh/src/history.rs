@@ -141,6 +141,11 @@ impl NodeHistory {
         }
     }
 
+    /// Whether the disk has enough free space for history; `None` before the first look at it.
+    pub fn has_room(&self) -> Option<bool> {
+        self.files.has_room()
+    }
+
     /// The files of a writer, which may be this node.
     pub(crate) fn log(&self, instance: Instance, writer: &NodeId) -> Option<FeedLog> {
         self.files.log(instance, writer).filter(|_| self.covers(instance))

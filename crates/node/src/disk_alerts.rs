@@ -1,4 +1,4 @@
-//! Tells operators when the disk of a node is slow, or takes no writes.
+//! Tells operators when the disk of a node is slow, takes no writes, or has no room for history.
 
 use std::time::Duration;
 
@@ -50,6 +50,15 @@ impl Node {
         }
     }
 
+    /// The problem of a disk that has no room for history.
+    pub(crate) fn history_problem(&self) -> Option<Problem> {
+        let own = self.id();
+        (!self.history()?.has_room()?).then(|| {
+            let words = format!("the disk of {own} has too little free space for history");
+            Problem::new(Kind::HistoryNoRoom, own, words).context(json!({"node": own}))
+        })
+    }
+
     fn has_voters(&self, stream: &StreamName) -> bool {
         self.streams().get(stream).is_some_and(|info| !info.voters.is_empty())
     }
@@ -62,6 +71,9 @@ pub(crate) async fn report(node: &Node) {
     loop {
         ticks.tick().await;
         alerts.check(node);
+        let has_room = node.history().is_none_or(|history| history.has_room() == Some(true));
+        node.keeper()
+            .report(Kind::HistoryNoRoom, node.history_problem(), |_| has_room);
         // The previous epoch may not have stored these alerts, so this node may hear of them only after its start.
         for kind in [Kind::DataDirUnwritable, Kind::FormerName] {
             node.keeper().end_where(kind, |_| true);

@@ -38,6 +38,7 @@ impl Node {
             self.disk_words(trouble)
                 .map(|words| own::disk(id, &words, is_only_slow)),
         );
+        found.extend(self.history_problem());
         found.extend(drops.problems(id));
         if !self.integration().enabled() {
             found.extend(own::deleted_jobs(&snapshot.groups));

@@ -133,6 +133,10 @@ table! {
         .prometheus(&["DiskSlow"])
         .remedy("bellwetherdiskslow",
             "look for other programs that use the disk (`iostat -x 1`), and check it (`dmesg`, `smartctl`)");
+    /// The disk with the data directory has too little free space for history.
+    HistoryNoRoom = "history_no_room": Row::new(Condition, OwnNode, Warning, "node").after_seconds(30)
+        .doctor(Check::Disks, Level::Warning, "that node keeps neither its new logs nor copies of those of other hosts")
+        .remedy("the-alert-history_no_room", "make space on the disk with `data_dir`, or set `history_bytes = 0` on that node");
     /// A node could not write its data directory at its start, and keeps stored instances in memory.
     DataDirUnwritable = "data_dir_unwritable": Row::new(Condition, OwnNode, Error, "instances")
         .doctor(Check::Storage, Level::Warning, "what the node has published there is lost when it stops")

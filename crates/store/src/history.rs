@@ -16,7 +16,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, Instance, NodeId, Source, Timestamp};
 use bellwether_protocol::history::{Addition, Limits, Piece};
 
-use self::budget::{Budget, File};
+use self::budget::{Budget, Excess, File};
 use self::folder::Folder;
 use crate::disk::Disk;
 use crate::layout;
@@ -30,6 +30,9 @@ const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Least time between two looks at the free space while there is nothing to delete.
 const CHECK_EMPTY_AFTER: Duration = Duration::from_secs(2);
+
+/// With less room than this many bytes, usual additions begin to fail.
+const LEAST_ROOM: u64 = 512 * 1024;
 
 /// An instance, and a node that publishes in it.
 type Key = (Instance, NodeId);
@@ -46,6 +49,7 @@ pub struct HistoryFiles {
     logs: Mutex<BTreeMap<Key, FeedLog>>,
     /// Locked while the disk is changed, and before `logs`.
     writing: Mutex<Writing>,
+    has_room: Mutex<Option<bool>>,
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +72,7 @@ impl HistoryFiles {
             max_bytes,
             logs: Mutex::default(),
             writing: Mutex::default(),
+            has_room: Mutex::default(),
         };
         let mut writing = Writing::default();
         for key in keys {
@@ -142,8 +147,9 @@ impl HistoryFiles {
     /// # Errors
     /// Any error of the file system.
     pub fn give_way(&self, now: Timestamp) -> io::Result<Duration> {
-        let after = self.make_room(&mut self.writing.lock(), None, now)?.check_after();
-        Ok(if self.bytes() == 0 {
+        let budget = self.make_room(&mut self.writing.lock(), None, now)?;
+        let after = budget.check_after();
+        Ok(if self.bytes() <= budget.floor() || self.has_room() == Some(false) {
             after.max(CHECK_EMPTY_AFTER)
         } else {
             after
@@ -157,9 +163,10 @@ impl HistoryFiles {
             (bytes, used) = (bytes + size, used + budget.cost(size, files));
         }
         let needed = added.map_or(0, |added| budget.cost(added, 1));
-        let fits = budget.can_take(needed, bytes);
+        let fits = needed <= budget.limit && budget.has_room(needed, bytes);
+        *self.has_room.lock() = Some(budget.has_room(LEAST_ROOM.min(budget.limit), bytes));
         let excess = budget.excess(used, if fits { needed } else { 0 });
-        if excess > 0 {
+        if excess != Excess::default() {
             let files = writing
                 .folders
                 .iter()
@@ -256,6 +263,11 @@ impl HistoryFiles {
     /// The files of a writer in an instance. Does not block.
     pub fn log(&self, instance: Instance, writer: &NodeId) -> Option<FeedLog> {
         self.logs.lock().get(&(instance, writer.clone())).cloned()
+    }
+
+    /// Whether the disk has enough free space for history; `None` before the first look at it. Does not block.
+    pub fn has_room(&self) -> Option<bool> {
+        *self.has_room.lock()
     }
 
     /// Size of all files in bytes. Does not block.

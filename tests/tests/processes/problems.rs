@@ -88,7 +88,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         Restoring => scene!(networks::copies_come_back_slowly),
         ZoneUnreachable | ZoneDuplicateNames => scene!(networks::a_zone_is_dead_and_another_has_a_twin),
         ZoneSlow => scene!(networks::a_line_is_narrow),
-        ResourceWarning | ResourceCritical => scene!(hosts::disks_fill_up),
+        ResourceWarning | ResourceCritical | HistoryNoRoom => scene!(hosts::disks_fill_up),
         UnitFailing | HostUnwatched => scene!(hosts::a_unit_fails_and_a_mount_is_out_of_reach),
         FilesDamaged | FilesUnknown => scene!(hosts::files_are_damaged_or_unknown),
         DiskFailing | NotStored | BusPublicationsFailed | DataDirUnwritable | StreamLowSpace => {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether_message::{NodeId, Timestamp};
+use bellwether_message::{Epoch, NodeId, Timestamp};
 
 use super::Key;
 use super::folder::start_of;
@@ -17,6 +17,9 @@ const MIB: u64 = 1024 * KIB;
 /// History leaves five sixteenths of the disk free, up to this size. That is two and a half times the reserve of streams, which
 /// count their disk as short of space below twice their reserve.
 const MAX_LEFT_FREE: u64 = 640 * MIB;
+
+/// A lack of free space leaves this much history, or an eighth of the limit if that is less, rounded up to whole files.
+const FLOOR: u64 = 4 * MIB;
 
 /// Each file is charged with a block of the disk, or with this share of the budget if that is more. So their number is bounded.
 const MAX_FILES: u64 = 65_536;
@@ -39,8 +42,15 @@ pub(super) struct Budget {
     left_free: u64,
 }
 
+/// How many bytes have to be deleted, for each of the two reasons.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Excess {
+    over_limit: u64,
+    lacking_space: u64,
+}
+
 /// A file that may have to make room.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct File {
     pub(super) key: Key,
     pub(super) segment: Segment,
@@ -49,6 +59,8 @@ pub(super) struct File {
     /// Whether the newest feed of its folder has ended with a clean stop.
     has_stopped: bool,
 }
+
+type FileId = (Key, (Epoch, u64));
 
 impl Budget {
     pub(super) fn new(max_bytes: u64, space: Option<DiskSpace>) -> Self {
@@ -65,15 +77,22 @@ impl Budget {
         bytes + files as u64 * BLOCK_BYTES.max(self.limit / MAX_FILES)
     }
 
-    /// Whether `needed` more would fit if all files were deleted, which have `bytes` together.
-    pub(super) fn can_take(&self, needed: u64, bytes: u64) -> bool {
-        needed <= self.limit && self.left_free + needed <= self.free.saturating_add(bytes)
+    /// The bytes that a lack of free space does not delete.
+    pub(super) fn floor(&self) -> u64 {
+        FLOOR.min(self.limit / 8)
+    }
+
+    /// Whether the disk would have space for `needed` more if the files, which have `bytes` together, were deleted down to the floor.
+    pub(super) fn has_room(&self, needed: u64, bytes: u64) -> bool {
+        self.left_free + needed <= self.free.saturating_add(bytes.saturating_sub(self.floor()))
     }
 
     /// How much has to be deleted before `needed` is added to files that cost `used`.
-    pub(super) fn excess(&self, used: u64, needed: u64) -> u64 {
-        let lacking = (self.left_free + needed).saturating_sub(self.free);
-        (used + needed).saturating_sub(self.limit).max(lacking)
+    pub(super) fn excess(&self, used: u64, needed: u64) -> Excess {
+        Excess {
+            over_limit: (used + needed).saturating_sub(self.limit),
+            lacking_space: (self.left_free + needed).saturating_sub(self.free),
+        }
     }
 
     /// The size at which a file ends: small enough that the last minutes of all `folders` fit into half of the budget.
@@ -87,11 +106,31 @@ impl Budget {
 
     /// Chooses the files to delete for an `excess`, and some more, so that this is not needed for each write. In `files`, those of
     /// a folder follow each other, the oldest first.
+    pub(super) fn victims(&self, files: Vec<File>, excess: Excess, now: Timestamp) -> Vec<File> {
+        let with_more = |bytes: u64| if bytes == 0 { 0 } else { bytes + self.limit / 64 };
+        let floor = self.floor_of(if excess.lacking_space > 0 { &files } else { &[] });
+        let mut order = self.order(files, now);
+        let mut victims = self.take(&mut order, |_| with_more(excess.over_limit));
+        let lacking = excess.lacking_space.saturating_sub(self.cost_of(&victims));
+        order.retain(|file| !floor.contains(&file.id()));
+        victims.extend(self.take(&mut order, |_| with_more(lacking)));
+        victims
+    }
+
+    /// The files of the floor: the last minutes before all else, in equal shares for all hosts. A host that has just died cannot
+    /// be told from a running host.
+    fn floor_of(&self, files: &[File]) -> BTreeSet<FileId> {
+        let (last, earlier) = files.iter().cloned().partition(|file| file.has_last_minutes);
+        let order = [earlier, last].into_iter().flat_map(|files| self.largest_first(self.by_host(files)));
+        self.take(&mut order.rev().collect(), |_| self.floor()).iter().map(File::id).collect()
+    }
+
+    /// The order in which files are deleted.
     ///
     /// First go the files before the last minutes, then the last minutes of running hosts, and then those of hosts that are gone.
     /// These have up to half of the budget to themselves. Beyond that, hosts of which nothing else is left count together as one
     /// host, beginning with clean stops and the oldest: otherwise a fleet of short jobs would leave no history to any other.
-    pub(super) fn victims(&self, files: Vec<File>, excess: u64, now: Timestamp) -> Vec<File> {
+    fn order(&self, files: Vec<File>, now: Timestamp) -> Vec<File> {
         let mut ends: BTreeMap<NodeId, Timestamp> = BTreeMap::new();
         for file in &files {
             let end = ends.entry(file.key.1.clone()).or_insert(file.latest);
@@ -110,7 +149,7 @@ impl Budget {
         let mut order = self.largest_first(self.by_host(earlier).into_iter().chain([surplus]));
         order.extend(self.largest_first(self.by_host(running)));
         order.extend(gone);
-        self.take(&mut order, |_| excess + self.limit / 64)
+        order
     }
 
     /// Takes the first files, up to a cost that depends on the cost of all.
@@ -161,6 +200,10 @@ impl Budget {
 }
 
 impl File {
+    fn id(&self) -> FileId {
+        (self.key.clone(), self.segment.place())
+    }
+
     /// The files of a folder, the oldest first.
     pub(super) fn all_of(key: &Key, log: &FeedLog) -> Vec<Self> {
         let (segments, (files, minutes)) = (log.all_segments(), LAST_MINUTES);

@@ -120,7 +120,7 @@ fn hosts_that_come_and_go_leave_history_to_a_server() {
 }
 
 #[test]
-fn history_gives_way_and_the_end_of_a_dead_host_goes_last() {
+fn history_gives_way_and_keeps_the_end_of_each_host() {
     let mut holder = Holder::on(RecordedDisk::default());
     holder.disk.show_capacity(16 * MIB);
     holder.add_many(200, Logging, "dead");
@@ -129,12 +129,12 @@ fn history_gives_way_and_the_end_of_a_dead_host_goes_last() {
     holder.add_many(20, Logging, "living");
     holder.disk.create_folder(Path::new("/d")).unwrap();
     let other = holder.disk.create(Path::new("/d/other")).unwrap();
-    other.write_at(&vec![0; 11 * MIB - 70_000], 0).unwrap();
+    other.write_at(&vec![0; 11 * MIB - 300_000], 0).unwrap();
     for _ in 0..3 {
         holder.files.give_way(holder.now).unwrap();
     }
     assert!(holder.disk.used() <= 11 * MIB);
-    assert_eq!(holder.kept(Logging, "living"), []);
+    assert!(matches!(holder.kept(Logging, "living")[..], [(2.., 20)]));
     assert!(matches!(holder.kept(Logging, "dead")[..], [(_, 200)]));
 
     other.write_at(&vec![0; 12 * MIB], 0).unwrap();
@@ -142,9 +142,12 @@ fn history_gives_way_and_the_end_of_a_dead_host_goes_last() {
         holder.add(Logging, "living").unwrap_err().kind(),
         ErrorKind::StorageFull
     );
-    assert_eq!(holder.files.bytes(), 0);
+    assert!(holder.files.bytes() <= 16 * MIB as u64 / 10 / 8);
+    assert!(matches!(holder.kept(Logging, "dead")[..], [(_, 200)]));
+    assert_eq!(holder.files.has_room(), Some(false));
     holder.disk.remove(Path::new("/d/other")).unwrap();
     assert_eq!(holder.add(Logging, "living").unwrap(), 23);
+    assert_eq!(holder.files.has_room(), Some(true));
 }
 
 #[test]

@@ -471,7 +471,7 @@ async fn a_stolen_host_is_read_with_a_new_secret_at_a_node_without_history_or_it
 
 /// The hosts, `FLEET_NODES` or 12, run at the same time. n4 floods, and other programs fill the disks of n3 and n5.
 #[tokio::test(start_paused = true)]
-async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_raise_no_alert() {
+async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_only_warn_of_the_disk() {
     let count: usize = std::env::var("FLEET_NODES").map_or(12, |nodes| nodes.parse().unwrap());
     let (hosts, capacity) = (Vec::from_iter(4..4 + count), (16 + count / 4) * MIB);
     let mut fleet = Fleet::with_history(&[""; 3]).await;
@@ -518,7 +518,8 @@ async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_raise_no_ale
     }
     let sent = fleet.net.packets().bytes_from(4) - sent_before;
     assert!(sent < 19 * MIB as u64, "{sent} bytes for a flood of 32 MiB");
-    assert_eq!((used(&fleet, 3), used(&fleet, 5)), (0, 0));
+    // The floor, rounded up by one file.
+    assert!(used(&fleet, 3).max(used(&fleet, 5)) <= capacity / 80 + MIB / 3);
     for host in &hosts {
         assert!(
             fleet
@@ -531,11 +532,8 @@ async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_raise_no_ale
     fleet.lose_power(&hosts).await;
     sleep(SIX_MINUTES).await;
     for host in 1..=3 {
-        assert!(
-            fleet.node(host).alerts().all().is_empty(),
-            "{:?}",
-            fleet.node(host).alerts().all()
-        );
+        let keys = Vec::from_iter(fleet.node(host).alerts().all().into_iter().map(|alert| alert.key));
+        assert_eq!(keys, ["history_no_room:n3"]);
     }
     fleet.restart(&[1, 2, 3]).await;
     let logs = fleet.logs(3, ALL).await;

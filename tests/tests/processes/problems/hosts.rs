@@ -24,7 +24,7 @@ pub(super) async fn disks_fill_up(mut stage: Stage) {
         stage.host(name).command = Box::new(|node| node.variable("BELLWETHER_REPORTERS_HEALTH", "true"));
     }
     stage.join("w a b").await;
-    let keys = "resource_warning:a:disk resource_critical:b:disk";
+    let keys = "resource_warning:a:disk resource_critical:b:disk history_no_room:a";
     check(&mut stage, keys, async |_| enlarge(&disks)).await;
 }
 

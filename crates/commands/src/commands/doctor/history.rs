@@ -1,4 +1,4 @@
-//! Says how far back history goes. History promises nothing, so whatever it lacks is said, and is no warning. Pure.
+//! Says how far back history goes. Only a lack of room is a warning, which the table of problems has. Pure.
 
 use bellwether_message::views::report::HistoryReport;
 use bellwether_message::{Instance, NodeId};
