@@ -290,13 +290,15 @@ impl HistoryFiles {
     }
 }
 
-/// If nothing can be read of a feed, it gets a piece up to the `start` of this node, so that readers report it.
+/// If nothing can be read of a copied feed, it gets a piece up to the next feed or the `start` of this node, so that readers report
+/// it. This node's own feeds get none: readers learn its epochs otherwise, and would take the piece in place of an intact copy.
 fn pieces_of(log: &FeedLog, start: Timestamp) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
     for file in log.all_segments() {
         let Some(end) = file.end else {
-            let (epoch, first, latest_ms) = (file.epoch, file.first, start.as_millis());
-            if log.segments_of(epoch).iter().all(|file| file.end.is_none()) {
+            let over_at = log.epoch_after(file.epoch).map_or(start, folder::start_of).min(start);
+            let (epoch, first, latest_ms) = (file.epoch, file.first, over_at.as_millis());
+            if log.is_copy() && log.segments_of(epoch).iter().all(|file| file.end.is_none()) {
                 pieces.push(Piece {
                     epoch,
                     first,

@@ -121,8 +121,13 @@ impl Budget {
     /// be told from a running host.
     fn floor_of(&self, files: &[File]) -> BTreeSet<FileId> {
         let (last, earlier) = files.iter().cloned().partition(|file| file.has_last_minutes);
-        let order = [earlier, last].into_iter().flat_map(|files| self.largest_first(self.by_host(files)));
-        self.take(&mut order.rev().collect(), |_| self.floor()).iter().map(File::id).collect()
+        let order = [earlier, last]
+            .into_iter()
+            .flat_map(|files| self.largest_first(self.by_host(files)));
+        self.take(&mut order.rev().collect(), |_| self.floor())
+            .iter()
+            .map(File::id)
+            .collect()
     }
 
     /// The order in which files are deleted.

@@ -405,6 +405,30 @@ async fn the_copy_has_what_a_failing_disk_has_not_taken() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn files_that_power_failures_have_emptied_hide_no_copy_and_no_loss() {
+    for (hosts, all, second) in [(2, "a cut b cut", "b cut"), (1, "cut cut", "cut")] {
+        let mut fleet = Fleet::with_history(&[""; 2][..hosts]).await;
+        let mut since = ALL;
+        for text in ["a", "b"] {
+            since = now();
+            fleet.log(hosts, text).await;
+            let (file, _) = fleet.history_files(hosts, &format!("logging/n{hosts}/")).pop().unwrap();
+            fleet.lose_power(&[hosts]).await;
+            let (disk, file) = (&fleet.host(hosts).disk, Path::new(&file));
+            disk.create_folder(file.parent().unwrap()).unwrap();
+            disk.create(file).unwrap();
+            disk.sync_folder(file.parent().unwrap()).unwrap();
+            fleet.start(hosts).await;
+            sleep(2 * HEALED_WITHIN).await;
+        }
+        for host in 1..=hosts {
+            assert_eq!(fleet.logs(host, ALL).await, all);
+            assert_eq!(fleet.logs(host, since.clone()).await, second);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_no_history_has_is_reported() {
     let mut fleet = Fleet::with_history(&[""]).await;
     fleet.log(1, "a").await;
