@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +40,20 @@ pub trait FeedStore: fmt::Debug + Send + Sync {
         &self,
         before: (Epoch, u64),
         count: usize,
+        is_wanted: &mut dyn FnMut(&Envelope) -> bool,
+    ) -> io::Result<Option<(Epoch, u64)>> {
+        self.find_last_within((Epoch(0), 0)..before, count, None, is_wanted)
+    }
+
+    /// Searches like [`find_last`](Self::find_last), but only among `places`. May leave out what the `sieve` rules out.
+    ///
+    /// # Errors
+    /// The files cannot be read at present.
+    fn find_last_within(
+        &self,
+        places: Range<(Epoch, u64)>,
+        count: usize,
+        sieve: Option<&Arc<dyn Sieve>>,
         is_wanted: &mut dyn FnMut(&Envelope) -> bool,
     ) -> io::Result<Option<(Epoch, u64)>>;
 
@@ -138,6 +153,11 @@ pub trait StoredFeed: fmt::Debug + Send {
 pub trait Sieve: fmt::Debug + Send + Sync {
     /// The first position in `bytes` that may belong to a match. A message without such a position does not match.
     fn find(&self, bytes: &[u8]) -> Option<usize>;
+
+    /// The lowest stored level that a match can have in the packed block with this summary; `None` if the block has no match.
+    fn least_level(&self, _summary: &[u8]) -> Option<u8> {
+        Some(0)
+    }
 }
 
 /// A part of a feed on disk.

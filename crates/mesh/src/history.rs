@@ -3,6 +3,7 @@
 //! `recording` follows the backlogs and adds their messages to this node's disk and to a holder's. `serving` answers other nodes,
 //! and `reading` puts the pieces of a feed together for a replay.
 
+mod packing;
 mod reading;
 mod recording;
 mod serving;
@@ -56,6 +57,7 @@ pub struct NodeHistory {
     problem: Mutex<Option<String>>,
     /// Whether a holder has taken the last messages of each instance.
     is_copied: Mutex<BTreeMap<Instance, bool>>,
+    inflow: Mutex<packing::Inflow>,
     stopping: CancellationToken,
     stopped: CancellationToken,
 }
@@ -85,6 +87,7 @@ impl NodeHistory {
             is_listed: watch::Sender::new(false),
             problem: Mutex::default(),
             is_copied: Mutex::default(),
+            inflow: Mutex::default(),
             stopping: CancellationToken::new(),
             stopped: CancellationToken::new(),
         })
@@ -100,6 +103,7 @@ impl NodeHistory {
         let upkeep = async {
             tokio::join!(
                 self.keep_bounds(every(TICK)),
+                self.keep_packing(every(TICK)),
                 self.announce_limits(mesh.as_ref(), every(EXPIRE_EVERY))
             )
         };
@@ -195,6 +199,7 @@ impl NodeHistory {
 
     /// Adds to the files. Returns the next seq that they need.
     async fn add(self: &Arc<Self>, addition: Addition) -> io::Result<u64> {
+        self.inflow.lock().on_added(addition.bytes(), Instant::now());
         self.change(move |files, now| files.add(&addition, now)).await
     }
 

@@ -2,14 +2,17 @@
 //!
 //! The files are those of other feeds, with weaker rules. They are not synced, which would slow down the syncs that publishers
 //! wait for. Messages may be missing between two files. All files share one budget, and any of them may be deleted for it.
+//! A file that has ended is packed.
 
 mod budget;
 mod folder;
+mod packing;
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bellwether_lock::Mutex;
@@ -23,7 +26,8 @@ use crate::layout;
 use crate::log::{COPIED, FeedLog};
 use crate::retention::AgeClock;
 
-const HISTORY: &str = "history";
+/// The folder with all history in a data directory.
+pub const HISTORY: &str = "history";
 
 /// Messages older than this are deleted.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
@@ -50,6 +54,8 @@ pub struct HistoryFiles {
     /// Locked while the disk is changed, and before `logs`.
     writing: Mutex<Writing>,
     has_room: Mutex<Option<bool>>,
+    /// Whether a file may wait to be packed. Changed while `writing` is locked.
+    may_pack: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +79,7 @@ impl HistoryFiles {
             logs: Mutex::default(),
             writing: Mutex::default(),
             has_room: Mutex::default(),
+            may_pack: AtomicBool::new(false),
         };
         let mut writing = Writing::default();
         for key in keys {
@@ -116,7 +123,13 @@ impl HistoryFiles {
     pub fn add(&self, addition: &Addition, now: Timestamp) -> io::Result<u64> {
         let mut writing = self.writing.lock();
         let (folder, file_bytes) = self.folder_with_room(&mut writing, addition, now)?;
-        folder.add(addition, file_bytes, now)
+        let files = folder.size.1;
+        let next = folder.add(addition, file_bytes, now)?;
+        // A file has ended if another has begun. `expire` finds the files that end otherwise.
+        if folder.size.1 > files {
+            self.note_unpacked(folder);
+        }
+        Ok(next)
     }
 
     /// Adds messages in a hole, up to the next file. Returns a seq before which all of them are here.
@@ -126,7 +139,14 @@ impl HistoryFiles {
     pub fn fill(&self, addition: Addition, now: Timestamp) -> io::Result<u64> {
         let mut writing = self.writing.lock();
         let (folder, file_bytes) = self.folder_with_room(&mut writing, &addition, now)?;
-        folder.fill(addition, file_bytes, now)
+        let next = folder.fill(addition, file_bytes, now)?;
+        self.note_unpacked(folder);
+        Ok(next)
+    }
+
+    fn note_unpacked(&self, folder: &Folder) {
+        self.may_pack
+            .fetch_or(folder.next_to_pack().is_some(), Ordering::Relaxed);
     }
 
     /// Makes room for an addition. Returns its folder, and the size at which a file ends.
@@ -194,6 +214,7 @@ impl HistoryFiles {
             if let Err(err) = folder.expire(at, now) {
                 result = Err(err);
             }
+            self.note_unpacked(folder);
             let is_gone = key.1 != self.own.node && folder.log.file_count() == 0 && folder.remove().is_ok();
             if is_gone {
                 self.logs.lock().remove(key);
@@ -216,11 +237,13 @@ impl HistoryFiles {
         folder.map_or(Ok(()), |folder| folder.set_limits(limits))
     }
 
-    /// Deletes this node's feeds whose messages the present epoch has taken over, or that claim to be later than it.
+    /// Deletes this node's feeds whose messages the present epoch has taken over, or that claim to be later than it. Also
+    /// deletes files that were not packed to their end.
     ///
     /// # Errors
     /// Any error of the file system.
     pub fn delete_superseded(&self, is_continued: impl Fn(Epoch) -> bool) -> io::Result<()> {
+        self.delete_unfinished();
         let mut writing = self.writing.lock();
         for (_, folder) in writing.folders.iter_mut().filter(|(key, _)| key.1 == self.own.node) {
             let mut files = folder.log.all_segments();

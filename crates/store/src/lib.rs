@@ -34,6 +34,7 @@ mod log;
 mod lost;
 mod mend;
 mod os_disk;
+mod packed;
 mod page_cache;
 mod reader;
 mod receipt;

@@ -86,6 +86,8 @@ pub(crate) struct Segment {
     pub(crate) end: Option<SegmentEnd>,
     /// Tells the file of a stream from those that it has replaced since the log was opened. 0 if it has replaced none.
     pub(crate) generation: u64,
+    /// Whether it is known to be [packed](crate::packed).
+    pub(crate) is_packed: bool,
 }
 
 /// The end of a file.
@@ -111,6 +113,7 @@ impl Segment {
             bytes,
             end: None,
             generation: 0,
+            is_packed: false,
         }
     }
 

@@ -14,6 +14,9 @@ use bytes::Bytes;
 use crate::log::{FeedLog, Segment};
 use crate::segment_reader::{OpenError, SegmentReader, StoredGroup};
 
+/// After this many skipped blocks one is read, so that a search shows progress, and can be ended.
+const MAX_SKIPPED: usize = 1_024;
+
 /// A reader's place in one feed.
 #[derive(Debug)]
 pub(crate) struct FeedReader {
@@ -28,6 +31,8 @@ pub(crate) struct FeedReader {
     /// The last file cannot be read.
     has_ended: bool,
     sieve: Option<Arc<dyn Sieve>>,
+    /// Number of blocks that may be skipped before the next is read. 0 at the beginning, and after a missing part.
+    may_skip: usize,
 }
 
 #[derive(Debug)]
@@ -59,6 +64,7 @@ impl FeedReader {
             ready: VecDeque::new(),
             has_ended: false,
             sieve: None,
+            may_skip: 0,
         }
     }
 
@@ -82,10 +88,22 @@ impl FeedReader {
                 self.open_file(segment)?;
                 continue;
             };
+            let mut least_level = 0;
+            if let Some(sieve) = &self.sieve
+                && let Some((block, is_last)) = open.reader.next_block(self.next)
+            {
+                let least = sieve.least_level(&block.summary);
+                // The last message before a hole or the end is always returned.
+                if least.is_none() && self.may_skip > 0 && (!is_last || block.last + 1 == open.until) {
+                    (self.next, self.may_skip) = (block.last + 1, self.may_skip - 1);
+                    continue;
+                }
+                least_level = least.unwrap_or(u8::MAX);
+            }
             match open.reader.next_group(self.next) {
                 Ok(Some(group)) => {
                     self.log.on_read();
-                    self.take_group(&group)?;
+                    self.take_group(&group, least_level)?;
                 }
                 Ok(None) if self.continue_behind()? => {}
                 Ok(None) => return Ok(None),
@@ -139,6 +157,11 @@ impl FeedReader {
         // In this order: once there is a next file, the open file does not grow any more.
         let next = self.log.segment_after(&open.segment);
         let present = self.log.refreshed(&open.segment);
+        if !segment.is_packed && present.is_some_and(|present| present.is_packed) {
+            // It may have grown before it was replaced.
+            self.open = None;
+            return Ok(true);
+        }
         if present.is_some_and(|present| open.reader.extend_to(present.bytes)) {
             return Ok(true);
         }
@@ -152,14 +175,16 @@ impl FeedReader {
         Ok(next.is_some())
     }
 
-    fn take_group(&mut self, group: &StoredGroup) -> io::Result<()> {
+    fn take_group(&mut self, group: &StoredGroup, least_level: u8) -> io::Result<()> {
         let Some((segment, until)) = self.open.as_ref().map(|open| (open.segment, open.until)) else {
             return Ok(());
         };
         let last = group.record.last.min(until - 1);
         self.miss_damaged(&segment, group.record.first.saturating_sub(1).min(last))?;
         match &group.frames {
-            Some(frames) => self.take_messages(frames, group.record.first, last),
+            Some(frames) => self.take_messages(frames, (&group.levels, least_level), group.record.first, last),
+            // A packed file was written whole.
+            None if self.open.as_ref().is_some_and(|open| open.reader.is_packed()) => {}
             None if is_planted(Planted::RecordTrusted) => self.next = self.next.max(last + 1),
             // The copy may have been interrupted here, and its source have the messages. If anything follows, they are
             // reported then.
@@ -170,8 +195,9 @@ impl FeedReader {
         self.miss_damaged(&segment, last)
     }
 
-    /// Takes the messages of a group from `first` to `last`, as far as they are intact.
-    fn take_messages(&mut self, frames: &Bytes, first: u64, last: u64) {
+    /// Takes the messages of a group from `first` to `last`, as far as they are intact. With a sieve, leaves out those in between
+    /// whose `levels` are below `least_level`.
+    fn take_messages(&mut self, frames: &Bytes, (levels, least_level): (&[u8], u8), first: u64, last: u64) {
         let Some(open) = &mut self.open else { return };
         let mut parser = FrameParser::default();
         parser.push(frames.clone());
@@ -179,6 +205,8 @@ impl FeedReader {
         let mut seq = first.saturating_sub(1);
         // The next position in the frames that may belong to a match, once the first message is taken.
         let mut candidate = 0;
+        let begin = self.next;
+        self.may_skip = MAX_SKIPPED;
         while let Ok(Some(frame)) = parser.next_frame() {
             let Frame::Message { delta, body } = frame else {
                 continue;
@@ -189,7 +217,9 @@ impl FeedReader {
             }
             if let Some(sieve) = &self.sieve {
                 let end = body.as_ptr_range().end.addr().saturating_sub(frames.as_ptr().addr());
-                if end <= candidate && seq < last {
+                let level = levels.get(seq.saturating_sub(first) as usize);
+                let is_too_low = seq > begin && level.is_some_and(|level| *level < least_level);
+                if (end <= candidate || is_too_low) && seq < last {
                     self.next = seq + 1;
                     continue;
                 }
@@ -225,7 +255,7 @@ impl FeedReader {
     fn miss(&mut self, last: u64, cause: GapCause) {
         if last >= self.next {
             self.ready.push_back(Stored::Missing { last, cause });
-            self.next = last + 1;
+            (self.next, self.may_skip) = (last + 1, 0);
         }
     }
 }

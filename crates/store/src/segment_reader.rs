@@ -1,4 +1,4 @@
-//! Reads the groups of one file.
+//! Reads the groups of one file. Each block of a [packed](crate::packed) file is read as a group.
 
 use std::io::{self, ErrorKind};
 
@@ -8,6 +8,7 @@ use crate::disk::DiskFile;
 use crate::format::{
     FileHeader, HeaderError, Link, MAX_HEADER_BYTES, RECORD_BYTES, Record, may_be_begun, may_be_record,
 };
+use crate::packed::{Block, Index, MARK};
 use crate::topics::Row;
 
 /// Bytes read at once to search for the next record behind a damaged one.
@@ -33,6 +34,8 @@ pub(crate) struct SegmentReader {
     end: u64,
     /// Link of the last group that was read or passed over.
     link: Link,
+    /// Set if the file is packed.
+    index: Option<Box<Index>>,
 }
 
 /// A group of messages as it is read.
@@ -43,21 +46,51 @@ pub(crate) struct StoredGroup {
     pub(crate) before: Link,
     /// The frames; `None` if they are damaged.
     pub(crate) frames: Option<Bytes>,
+    /// The level of each message, if the group is a packed block.
+    pub(crate) levels: Bytes,
 }
 
 impl SegmentReader {
     /// Opens a file, of which the first `end` bytes may be read.
     pub(crate) fn open(file: Box<dyn DiskFile>, end: u64) -> Result<Self, OpenError> {
         let mut bytes = [0; 2 * MAX_HEADER_BYTES];
-        let read = file.read_at(&mut bytes, 0)?;
-        let (header, len) = FileHeader::read(bytes.get(..read).unwrap_or_default())?;
+        let plain = match file.read_at(&mut bytes, 0) {
+            Err(err) if is_passing(&err) => return Err(err.into()),
+            Err(err) => Err(OpenError::Io(err)),
+            Ok(read) => FileHeader::read(bytes.get(..read).unwrap_or_default()).map_err(OpenError::from),
+        };
+        let packed = match plain.is_err() || bytes.starts_with(MARK) {
+            true => Index::read(&*file, end)?,
+            false => None,
+        };
+        let ((header, len), index) = match packed {
+            Some((header, index)) => ((header, 0), Some(Box::new(index))),
+            None => (plain?, None),
+        };
         Ok(Self {
             file,
             link: header.link_before,
             header,
             at: len as u64,
             end,
+            index,
         })
+    }
+
+    pub(crate) fn is_packed(&self) -> bool {
+        self.index.is_some()
+    }
+
+    /// Whether the file is packed, and one of its two heads cannot be read.
+    pub(crate) fn has_damaged_head(&self) -> io::Result<bool> {
+        Ok(self.is_packed() && !Index::is_intact(&*self.file)?)
+    }
+
+    /// The block that [`next_group`](Self::next_group) would read, if the file is packed, and whether it is the last block.
+    pub(crate) fn next_block(&mut self, seq: u64) -> Option<(&Block, bool)> {
+        let index = self.index.as_mut()?;
+        let last = index.last.last;
+        index.seek(seq).map(|block| (block, block.last == last))
     }
 
     /// Position of the next group.
@@ -110,11 +143,34 @@ impl SegmentReader {
 
     /// Returns the next group that reaches `seq`. Damage between groups is passed over. `None` at the end.
     pub(crate) fn next_group(&mut self, seq: u64) -> io::Result<Option<StoredGroup>> {
+        if let Some(index) = &mut self.index {
+            index.seek(seq);
+            let Some(block) = index.blocks.pop_front() else {
+                return Ok(None);
+            };
+            let (levels, frames) = block.read(&*self.file)?.unzip();
+            let record = Record {
+                first: block.first,
+                last: block.last,
+                ..index.last
+            };
+            return Ok(Some(StoredGroup {
+                record,
+                before: self.link,
+                frames,
+                levels: levels.unwrap_or_default(),
+            }));
+        }
         while let Some((record, begin)) = self.next_record()? {
             let before = std::mem::replace(&mut self.link, record.link);
             if record.last >= seq {
                 let frames = self.frames(&record, begin)?;
-                return Ok(Some(StoredGroup { record, before, frames }));
+                return Ok(Some(StoredGroup {
+                    record,
+                    before,
+                    frames,
+                    levels: Bytes::new(),
+                }));
             }
         }
         Ok(None)
@@ -123,6 +179,9 @@ impl SegmentReader {
     /// Returns the record of the last group, without reading the frames of the others, and whether the file ends there.
     /// If the last group is damaged, as after a power failure, returns the record of the group before it.
     pub(crate) fn last_record(&mut self) -> io::Result<Option<(Record, bool)>> {
+        if let Some(index) = &self.index {
+            return Ok(Some((index.last, true)));
+        }
         let (mut before, mut last) = (None, None);
         while let Some(next) = self.next_record()? {
             before = last.replace(next);

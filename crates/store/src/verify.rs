@@ -131,7 +131,15 @@ impl FeedLog {
 
     fn verify_file(&self, segment: &Segment, until: u64, name: &str, chain: &mut Chain<'_>) -> Result<(), OpenError> {
         let mut reader = self.open_segment(segment)?;
+        let is_packed = reader.is_packed();
+        if self.is_history() || is_packed {
+            // Messages may be missing between two files of history, and each has a chain of its own.
+            (chain.link, chain.next) = (None, 0);
+        }
         chain.expect(segment.first, name);
+        if reader.has_damaged_head()? {
+            chain.fail(format!("{name}: one of the two copies of its index is damaged"));
+        }
         let before = reader.header.link_before;
         // A restore marks the end of a feed in each attempt, in a file of its own that follows the previous mark.
         let is_only_mark = || {
@@ -150,11 +158,12 @@ impl FeedLog {
             }
             chain.expect(first, name);
             match &group.frames {
+                None if is_packed => chain.fail(format!("{name}: messages {first} to {last} are damaged")),
                 None => chain.damaged = Some((first, last, name.to_owned())),
                 Some(frames) => {
                     if chain
                         .link
-                        .is_some_and(|link| record.link_after(&link, frames) != record.link)
+                        .is_some_and(|link| !is_packed && record.link_after(&link, frames) != record.link)
                     {
                         chain.fail(format!("{name}: messages {first} to {last} were changed"));
                     }

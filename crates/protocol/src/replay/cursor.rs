@@ -206,7 +206,9 @@ impl ReplayCursor {
         }
         let missing = self.fetch_stored(out)?;
         let first_found = out.first().map_or(u64::MAX, Envelope::seq);
-        if history.is_some() && first_found > read.oldest {
+        // Messages that a sieve has left out are no hole.
+        let has_hole = missing.is_some() || out.is_empty();
+        if history.is_some() && has_hole && first_found > read.oldest {
             // History has a hole here, and the backlog goes on before it does.
             out.clear();
             self.stored = None;
@@ -225,8 +227,8 @@ impl ReplayCursor {
         let Some(stored) = &mut self.stored else {
             return Ok(None);
         };
-        if let Some(sieve) = self.searching.as_ref().and_then(|searching| searching.filter.sieve()) {
-            stored.sift(sieve);
+        if let Some(searching) = &self.searching {
+            stored.sift(searching.filter.clone());
         }
         let mut missing = None;
         loop {

@@ -3,6 +3,7 @@
 //! If the writer has configured a retention, the name of an empty file notes it: `SECONDS-BYTES-MESSAGES.retain`. So a copy obeys
 //! it also after the writer's death and the holder's restart.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,9 @@ const FILES_PER_LIMIT: u32 = 7;
 /// With no link before it, a feed that does not begin with seq 1 would be read as one that continues the previous epoch.
 const AFTER_HOLE: Link = [u8::MAX; 32];
 
+/// A smaller file is not worth the sync that packing takes.
+const MIN_PACKED_BYTES: u64 = 12 * 1024;
+
 const NOTE_SUFFIX: &str = ".retain";
 
 #[derive(Debug)]
@@ -38,6 +42,8 @@ pub(super) struct Folder {
     open: Option<OpenFile>,
     /// The file in a hole that is being filled.
     filling: Option<OpenFile>,
+    /// The files that are damaged, or would not get smaller.
+    left_unpacked: BTreeSet<(Epoch, u64)>,
 }
 
 /// The file that is appended to. It has no file descriptor in between: a node may hold the copies of hundreds of hosts.
@@ -63,6 +69,7 @@ impl Folder {
             clock,
             open: None,
             filling: None,
+            left_unpacked: BTreeSet::new(),
         })
     }
 
@@ -141,10 +148,45 @@ impl Folder {
             return Err(err.into_source());
         }
         open.writer.close();
-        *slot(self) = Some(open);
+        *slot(self) = (!addition.is_end()).then_some(open);
         self.size = (self.log.bytes(), self.log.file_count());
         self.log.on_added(latest);
         Ok(last + 1)
+    }
+
+    /// The newest file that has ended, and is still to be packed.
+    pub(super) fn next_to_pack(&self) -> Option<Segment> {
+        self.log.all_segments().into_iter().rfind(|file| {
+            let is_open = self
+                .open
+                .iter()
+                .chain(&self.filling)
+                .any(|open| open.place == file.place());
+            let is_done = file.is_packed || self.left_unpacked.contains(&file.place());
+            !is_open && !is_done && file.end.is_some() && file.bytes >= MIN_PACKED_BYTES
+        })
+    }
+
+    pub(super) fn leave_unpacked(&mut self, file: &Segment) {
+        self.left_unpacked.insert(file.place());
+    }
+
+    /// Puts the `packed` file, which has `bytes`, in the place of a file. Returns false if that was deleted meanwhile.
+    pub(super) fn replace(&mut self, file: &Segment, packed: &Path, bytes: u64) -> io::Result<bool> {
+        self.forget_pruned()?;
+        if self.log.refreshed(file) != Some(*file) {
+            return Ok(false);
+        }
+        // A folder that refuses the rename must not keep the other folders waiting.
+        let renamed = self.log.disk().rename(packed, &self.log.path(file));
+        renamed.inspect_err(|_| self.leave_unpacked(file))?;
+        self.log.add(Segment {
+            bytes,
+            is_packed: true,
+            ..*file
+        });
+        self.size = (self.log.bytes(), self.log.file_count());
+        Ok(true)
     }
 
     /// Forgets the oldest files, as far as `store prune` has deleted them beside the running node.
@@ -195,6 +237,12 @@ impl Folder {
     pub(super) fn expire(&mut self, at: Instant, now: Timestamp) -> io::Result<()> {
         self.forget_pruned()?;
         let retention = self.retention();
+        // No addition ends the last file of a writer that has died, or has another holder.
+        for open in [&mut self.open, &mut self.filling] {
+            open.take_if(|open| now.since(open.began) >= retention.age / FILES_PER_LIMIT);
+        }
+        self.left_unpacked
+            .retain(|place| self.log.refreshed(&Segment::new(*place, 0)).is_some());
         let retention = self.clock.limits_at(at, retention, now);
         // If no file can be read, only the start of the epoch tells an age.
         let unreadable = |log: &FeedLog| {

@@ -104,6 +104,7 @@ impl FeedLog {
             && known.generation == segment.generation
         {
             known.end = Some(end);
+            known.is_packed |= reader.is_packed();
         }
         Ok(Some(end))
     }

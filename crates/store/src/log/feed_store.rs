@@ -2,9 +2,10 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{FeedStore, StoreFigures, Stored, StoredFeed};
+use bellwether_broker::{FeedStore, Sieve, StoreFigures, Stored, StoredFeed};
 use bellwether_message::{Envelope, Epoch, NodeId, Timestamp};
 
 use super::{FeedLog, Segment, SegmentEnd};
@@ -38,9 +39,13 @@ impl FeedLog {
         &self,
         epoch: Epoch,
         seqs: Range<u64>,
+        sieve: Option<&Arc<dyn Sieve>>,
         is_wanted: &mut dyn FnMut(&Envelope) -> bool,
     ) -> io::Result<Vec<u64>> {
         let (mut reader, mut wanted) = (FeedReader::new(self.clone(), epoch, seqs.start), Vec::new());
+        if let Some(sieve) = sieve {
+            reader.sift(sieve.clone());
+        }
         while let Some(stored) = reader.read_until(seqs.end)? {
             let Stored::Messages(batch) = stored else { continue };
             let within = batch.envelopes().take_while(|envelope| envelope.seq() < seqs.end);
@@ -105,10 +110,11 @@ impl FeedStore for FeedLog {
         Some((record.last, record.link)).filter(|(last, _)| *last > 0)
     }
 
-    fn find_last(
+    fn find_last_within(
         &self,
-        before: (Epoch, u64),
+        Range { start, end: before }: Range<(Epoch, u64)>,
         count: usize,
+        sieve: Option<&Arc<dyn Sieve>>,
         is_wanted: &mut dyn FnMut(&Envelope) -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let segments = self.all_segments();
@@ -116,15 +122,15 @@ impl FeedStore for FeedLog {
         // Messages that are read at once. Few at first, so that the last messages do not cost a whole file.
         let mut stretch = count as u64;
         for segment in segments.iter().rev().filter(|segment| segment.place() < before) {
-            if missing == 0 {
+            if missing == 0 || end <= start || segment.epoch < start.0 {
                 break;
             }
             let mut until = if end.0 == segment.epoch { end.1 } else { u64::MAX };
-            let first = segment.first.max(self.own_from(segment.epoch)?);
+            let first = segment.place().max(start).1.max(self.own_from(segment.epoch)?);
             let last = self.find_end(segment)?.map_or(first, |end| end.last);
             while missing > 0 && until > first {
                 let from = until.min(last).saturating_sub(stretch).max(first);
-                let wanted = self.wanted_among(segment.epoch, from..until, is_wanted)?;
+                let wanted = self.wanted_among(segment.epoch, from..until, sieve, is_wanted)?;
                 if let Some(seq) = wanted.get(wanted.len().saturating_sub(missing)) {
                     found = Some((segment.epoch, *seq));
                 }

@@ -429,6 +429,25 @@ async fn files_that_power_failures_have_emptied_hide_no_copy_and_no_loss() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn packed_history_holds_more_than_its_size_at_writer_and_holder() {
+    let mut fleet = Fleet::plan(&[""; 2]);
+    fleet
+        .hosts
+        .values_mut()
+        .for_each(|host| host.history_bytes = MIB as u64);
+    fleet.start_all().await;
+    fleet.is_one_mesh_after("the first start").await;
+    let noise = Draft::new(Topic::new("noise").unwrap(), "e").text("x".repeat(MIB / 10));
+    for _ in 0..20 {
+        fleet.node(2).publish(Logging, &noise).unwrap();
+        fleet.log(2, "a").await;
+    }
+    fleet.terminate(&[2]).await;
+    assert_eq!(fleet.logs(1, ALL).await, "a ".repeat(20) + "end");
+    assert_eq!(fleet.history_files(2, "logging/n2/").len(), 20);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_no_history_has_is_reported() {
     let mut fleet = Fleet::with_history(&[""]).await;
     fleet.log(1, "a").await;

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
-use bellwether_broker::{Broker, Delivery, FeedStore};
+use bellwether_broker::{Broker, Delivery, FeedStore, Sieve};
 use bellwether_message::{Envelope, Epoch, Timestamp};
 
 use super::{FILL_MESSAGES, READ_MESSAGES, ReplayCursor};
@@ -22,7 +23,7 @@ pub enum Searched<'a> {
 /// The state of a search in one feed.
 #[derive(Debug)]
 pub(super) struct Searching {
-    pub(super) filter: Filter,
+    pub(super) filter: Arc<Filter>,
     /// Whether the next message is the first of the answer, or the first after a gap.
     pub(super) is_at_beginning: bool,
     is_after_period: bool,
@@ -55,7 +56,7 @@ impl ReplayCursor {
             (Some(cursor), Some(query)) => (cursor, query),
             (cursor, _) => return Ok(cursor),
         };
-        let filter = Filter::new(query);
+        let filter = Arc::new(Filter::new(query));
         let since = match (start, searched) {
             ((_, ReplayStart::Time(since)), _) => Some(since),
             // Each piece of a history is requested by itself.
@@ -69,7 +70,7 @@ impl ReplayCursor {
                 |message: &Envelope| filter.matches(message) && cursor.matches(message) && message.timestamp() >= since;
             let place = match query.by_own_time {
                 true => cursor.find_latest_matches(searched, count as usize, (&filter, &matches), is_awaited)?,
-                false => cursor.find_last_matches((searched, None), count as usize, &matches, is_awaited)?,
+                false => cursor.find_last_matches((searched, None), count as usize, (&filter, &matches), is_awaited)?,
             };
             if let Some((epoch, seq)) = place {
                 cursor = open((epoch, ReplayStart::Seq(seq)))?.unwrap_or(cursor);
@@ -99,7 +100,7 @@ impl ReplayCursor {
         &self,
         searched: Searched<'_>,
         count: usize,
-        (filter, matches): (&Filter, &dyn Fn(&Envelope) -> bool),
+        (filter, matches): (&Arc<Filter>, &dyn Fn(&Envelope) -> bool),
         is_awaited: &dyn Fn() -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let latest = RefCell::new(BTreeSet::new());
@@ -111,7 +112,7 @@ impl ReplayCursor {
             }
             is_match
         };
-        let Some(last) = self.find_last_matches((searched, None), count, &note, is_awaited)? else {
+        let Some(last) = self.find_last_matches((searched, None), count, (filter, &note), is_awaited)? else {
             return Ok(None);
         };
         // The last matches may have been shipped late. No line is later than its arrival, which ends the search for later lines.
@@ -122,18 +123,18 @@ impl ReplayCursor {
                 .first()
                 .is_none_or(|(time, _)| message.timestamp() <= *time)
         };
-        let end = self.find_last_matches((searched, Some(last)), 1, &is_too_early, is_awaited)?;
+        let end = self.find_last_matches((searched, Some(last)), 1, (filter, &is_too_early), is_awaited)?;
         let places = latest.into_inner().into_iter().map(|(_, place)| place);
         Ok(end.map(|end| places.filter(|place| *place >= end).fold(last, Ord::min)))
     }
 
     /// Searches back to the cursor, from the newest message or from the message before `limit`. Returns the place of the last
-    /// `count` matches; `None` if there are fewer.
+    /// `count` matches; `None` if there are fewer. Files leave out most of the messages that `filter` rules out.
     fn find_last_matches(
         &self,
         (searched, limit): (Searched<'_>, Option<(Epoch, u64)>),
         mut count: usize,
-        matches: &dyn Fn(&Envelope) -> bool,
+        (filter, matches): (&Arc<Filter>, &dyn Fn(&Envelope) -> bool),
         is_awaited: &dyn Fn() -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let begin = (self.source.epoch, self.next);
@@ -171,12 +172,12 @@ impl ReplayCursor {
             return Ok(None);
         };
         let mut found = 0;
-        let place = store.find_last(before, count, &mut |message| {
-            // Messages before the cursor count as wanted, which ends the search.
-            let is_wanted = (message.source().epoch, message.seq()) < begin || !is_awaited() || matches(message);
+        let sieve: Arc<dyn Sieve> = filter.clone();
+        let place = store.find_last_within(begin..before, count, Some(&sieve), &mut |message| {
+            let is_wanted = !is_awaited() || matches(message);
             found += usize::from(is_wanted);
             is_wanted
         })?;
-        Ok(place.filter(|place| found >= count && *place >= begin))
+        Ok(place.filter(|_| found >= count))
     }
 }

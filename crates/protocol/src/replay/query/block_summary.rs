@@ -41,8 +41,8 @@ impl Default for BlockSummary {
 }
 
 impl BlockSummary {
-    /// Adds a message of any instance.
-    pub fn add(&mut self, message: &Envelope) {
+    /// Adds a message of any instance. Returns the stored number of its level.
+    pub fn add(&mut self, message: &Envelope) -> u8 {
         let (record, arrival) = (Candidate::from(message).read(), message.timestamp());
         for (times, time) in [
             (&mut self.arrivals, arrival),
@@ -54,6 +54,7 @@ impl BlockSummary {
         record
             .names()
             .for_each(|name| self.add_service(name, rank(record.level)));
+        rank(record.level)
     }
 
     fn add_service(&mut self, name: &str, rank: u8) {
@@ -120,7 +121,7 @@ impl BlockSummary {
 }
 
 /// The stored number of a level.
-fn rank(level: Option<Severity>) -> u8 {
+pub(super) fn rank(level: Option<Severity>) -> u8 {
     match level {
         None => 1,
         Some(Severity::Info) => 2,

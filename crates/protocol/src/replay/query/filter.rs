@@ -9,6 +9,7 @@ use bellwether_catalogue::log_record::{LogRecord, decoded};
 use bellwether_catalogue::severity::severity_of;
 use bellwether_message::{Envelope, Instance, Severity, Timestamp};
 
+use super::block_summary::rank;
 use super::needle::Needle;
 use super::text::{Text, compile};
 use super::{BlockSummary, Query};
@@ -186,8 +187,14 @@ impl Filter {
     fn overlaps(&self, (earliest, latest): (i64, i64)) -> bool {
         self.query.since.is_none_or(|since| latest >= since) && !self.is_too_late(earliest)
     }
+}
 
-    pub(in crate::replay) fn sieve(&self) -> Option<Arc<dyn Sieve>> {
-        Some(self.needle.clone()?)
+impl Sieve for Filter {
+    fn find(&self, bytes: &[u8]) -> Option<usize> {
+        self.needle.as_ref().map_or(Some(0), |needle| needle.find(bytes))
+    }
+
+    fn least_level(&self, summary: &[u8]) -> Option<u8> {
+        BlockSummary::decode(summary).map_or(Some(0), |block| self.may_match(&block).then(|| rank(self.severity)))
     }
 }

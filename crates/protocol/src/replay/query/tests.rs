@@ -96,7 +96,7 @@ fn a_block_is_skipped_only_without_a_match() {
         message("level=info app=shop-web"),
     ];
     let mut block = BlockSummary::default();
-    messages.iter().for_each(|message| block.add(message));
+    messages.iter().for_each(|message| _ = block.add(message));
     assert_eq!(BlockSummary::decode(&block.encode()).as_ref(), Some(&block));
     assert_eq!(BlockSummary::decode(&[&[0], &block.encode()[1..]].concat()), None);
     let of = |service: &str, level: &str| {
@@ -122,7 +122,7 @@ fn a_block_is_skipped_only_without_a_match() {
             "{filter:?}"
         );
     }
-    (0..1_000).for_each(|number| block.add(&message(format!("app=job-{number}"))));
+    (0..1_000).for_each(|number| _ = block.add(&message(format!("app=job-{number}"))));
     assert!(block.encode().len() < 4_200 && of("job-999", "").may_match(&block));
 }
 
