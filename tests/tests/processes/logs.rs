@@ -1,6 +1,7 @@
 //! `bellwether logs` in a mesh of processes: with hosts that have died, other zones, earlier releases, and permissions.
 
 use std::ops::Range;
+use std::path::PathBuf;
 
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::environment::earlier_releases;
@@ -161,6 +162,70 @@ async fn a_host_that_cannot_write_its_history_is_read_from_its_copy_and_its_memo
     log(&b, 90..178).await;
     finds(&a, "-g 77", "b 77, b 177").await;
     finds(&b, "-n 1", "b 177").await;
+}
+
+/// The oldest file with a node's own logs.
+fn oldest_file(lab: &Lab, node: &str) -> Option<PathBuf> {
+    let files = lab
+        .folder()
+        .join(node)
+        .join("history/logging")
+        .join(node)
+        .read_dir()
+        .ok()?;
+    files.flatten().map(|file| file.path()).min()
+}
+
+fn is_packed(lab: &Lab, node: &str) -> bool {
+    oldest_file(lab, node).is_some_and(|file| std::fs::read(file).unwrap().starts_with(b"BWFEED\x02"))
+}
+
+#[tokio::test]
+async fn packed_history_is_searched_and_read_from_the_disk_of_a_dead_host() {
+    let lab = Lab::default();
+    let mut a = lab.node("a").start().await;
+    log(&a, 0..1200).await;
+    assert_eq!(a.terminate().await, 0);
+    let mut a = lab.node("a").start().await;
+    until("the file is packed", || is_packed(&lab, "a")).await;
+    finds(&a, "-p err -g 77", "a 770").await;
+    finds(&a, "-u db -n 2", "a 1180, a 1190").await;
+    a.kill().await;
+    let store = async |words: &str| {
+        Finished::of(
+            bellwether()
+                .arg("store")
+                .args(words.split(' '))
+                .arg("--data-dir")
+                .arg(lab.folder().join("a")),
+        )
+        .await
+    };
+    store("export logging").await.expect(0, &["add `--history`"]);
+    assert_eq!(store("export logging app --history").await.stdout.lines().count(), 1200);
+    assert!(store("list --history").await.stdout.contains("logging"));
+    store("verify --history").await.expect(0, &[]);
+    let file = oldest_file(&lab, "a").unwrap();
+    let bytes = std::fs::read(&file).unwrap();
+    std::fs::write(&file, &bytes[..bytes.len() / 2]).unwrap();
+    store("verify --history").await.expect(1, &[]);
+    store("export logging --history").await.expect(1, &["cannot be read"]);
+}
+
+#[tokio::test]
+async fn the_history_of_0_5_is_packed_and_that_release_starts_beside_packed_files() {
+    for earlier in earlier_releases([0, 5, 0]..[0, 6, 0]) {
+        let lab = Lab::default();
+        for (lines, expected) in [(0..200, "a 77, a 177"), (277..278, "a 77, a 177, a 277")] {
+            let mut old = lab.node("a").program(&earlier).start().await;
+            log(&old, lines).await;
+            assert_eq!(old.terminate().await, 0);
+            let mut new = lab.node("a").start().await;
+            until("the file is packed", || is_packed(&lab, "a")).await;
+            finds(&new, "-g 77", expected).await;
+            assert_eq!(new.terminate().await, 0);
+        }
+    }
 }
 
 #[tokio::test]

@@ -45,6 +45,8 @@ enum Action {
     /// List what is stored: a feed for each instance and start of the node
     List {
         #[command(flatten)]
+        kind: FeedKind,
+        #[command(flatten)]
         output: OutputOptions,
         #[command(flatten)]
         place: Place,
@@ -53,8 +55,10 @@ enum Action {
     Verify {
         /// Compare it with what other nodes have seen: the data directory of another node or a copy of it, or the URL
         /// of a running node, which asks the whole mesh. Can be repeated
-        #[arg(long, value_name = "DIR|URL")]
+        #[arg(long, value_name = "DIR|URL", conflicts_with = "history")]
         against: Vec<Against>,
+        #[command(flatten)]
+        kind: FeedKind,
         #[command(flatten)]
         node: ConnectOptions,
         #[command(flatten)]
@@ -72,7 +76,10 @@ enum Action {
         /// Instead, print the messages of this stream, or those on some of its topics, with their numbers and versions. A
         /// bucket is the stream `KV_BUCKET`
         #[arg(long, num_args = 1..=2, value_names = ["STREAM", "PATTERN"], action = clap::ArgAction::Set)]
+        #[arg(conflicts_with = "history")]
         stream: Vec<String>,
+        #[command(flatten)]
+        kind: FeedKind,
         #[command(flatten)]
         period: Period,
         #[command(flatten)]
@@ -100,6 +107,14 @@ struct Place {
     /// Configuration file of the node [env: BELLWETHER_CONFIG]
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     config: Option<PathBuf>,
+}
+
+/// Chooses between stored messages and history.
+#[derive(Debug, Clone, Copy, Args)]
+struct FeedKind {
+    /// Read the history instead: the logs, health and starts of the node, and the copies that it holds for other hosts
+    #[arg(long)]
+    history: bool,
 }
 
 /// The files of one node in one instance.
@@ -137,12 +152,23 @@ struct VerifiedJson<'a> {
 impl Store {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self.action {
-            Action::List { output, place } => list(&open(&place.data_dir()?, None)?, output),
+            Action::List { kind, output, place } => list(&kind.open(&place.data_dir()?, None)?, output),
+            Action::Verify {
+                kind, output, place, ..
+            } if kind.history => {
+                let data_dir = place.data_dir()?;
+                let all = kind.open(&data_dir, None)?;
+                if all.is_empty() {
+                    expect_data_dir(&data_dir)?;
+                }
+                print_verified(verify(&all, &[]), Vec::new(), output)
+            }
             Action::Verify {
                 against,
                 node,
                 output,
                 place,
+                ..
             } => {
                 // Before the files are listed: the files of a running node grow.
                 let seen = against.iter().map(|against| against.read(&node));
@@ -151,12 +177,10 @@ impl Store {
                 let (all, streams) = (open_feeds(&data_dir, None)?, streams::open(&data_dir)?);
                 if all.is_empty() && streams.is_empty() {
                     note_empty(&data_dir, None);
+                    expect_data_dir(&data_dir)?;
                 }
-                if all.is_empty() && streams.is_empty() && !is_data_dir(&data_dir) {
-                    let found = format!("{} is not the data directory of a node, nor a copy", data_dir.display());
-                    return Err(Failure::new(found).hint(DATA_DIR_HINT));
-                }
-                let feeds = verify(&all, seen.into_iter().flatten().collect());
+                let seen = Vec::from_iter(seen.into_iter().flatten().chain(heads_in_files(&all)));
+                let feeds = verify(&all, &seen);
                 let printed = print_verified(feeds, streams.iter().map(streams::verify).collect(), output);
                 verify_states(&data_dir).and(printed)
             }
@@ -164,12 +188,13 @@ impl Store {
                 instance,
                 pattern,
                 stream,
+                kind,
                 period,
                 place,
             } => {
                 period.check()?;
                 let Some(name) = stream.first() else {
-                    return export(&open(&place.data_dir()?, instance)?, pattern.as_ref(), &period);
+                    return export(&kind.open(&place.data_dir()?, instance)?, pattern.as_ref(), &period);
                 };
                 let name = StreamName::new(name).map_err(Failure::usage)?;
                 let pattern = stream.get(1).map(|text| Pattern::new(text));
@@ -206,6 +231,35 @@ fn open(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure>
     Ok(all)
 }
 
+impl FeedKind {
+    /// Opens the feeds of this kind, like [`open`].
+    fn open(self, data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure> {
+        let all = match self.history {
+            true => open_history(data_dir, only)?,
+            false => open(data_dir, only)?,
+        };
+        if all.is_empty() && self.history {
+            note_empty(&data_dir.join(history::HISTORY), only);
+        } else if all.is_empty() && open_history(data_dir, only).is_ok_and(|history| !history.is_empty()) {
+            print_stderr(format_args!("add `--history` to read the history that is there"));
+        }
+        Ok(all)
+    }
+}
+
+fn open_history(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure> {
+    expect_folder(data_dir)?;
+    let mut all = Vec::new();
+    for instance in only.map_or(Instance::ALL.to_vec(), |only| vec![only]) {
+        let logs = history::logs_in(Arc::new(OsDisk), data_dir, instance);
+        for log in logs.with_context(|| format!("cannot read {}", data_dir.display()))? {
+            let node = log.source().node.clone();
+            all.push(Stored { instance, node, log });
+        }
+    }
+    Ok(all)
+}
+
 fn note_empty(data_dir: &Path, only: Option<Instance>) {
     let of = only.map_or_else(String::new, |instance| format!(" of `{instance}`"));
     print_stderr(format_args!("no messages{of} are stored in {}", data_dir.display()));
@@ -213,9 +267,7 @@ fn note_empty(data_dir: &Path, only: Option<Instance>) {
 
 fn open_feeds(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure> {
     let cannot_read = || format!("cannot read {}", data_dir.display());
-    if !data_dir.is_dir() {
-        return Err(Failure::new(format!("cannot find the folder {}", data_dir.display())).hint(DATA_DIR_HINT));
-    }
+    expect_folder(data_dir)?;
     let mut all = Vec::new();
     let folders = layout::folders_of_copy(&OsDisk, data_dir).with_context(cannot_read)?;
     for path in layout::misplaced(&OsDisk, data_dir) {
@@ -238,9 +290,20 @@ fn open_feeds(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Fa
     Ok(all)
 }
 
-/// Whether a folder is the data directory of a node, also of one without messages on disk, or has a copy of its feeds.
-fn is_data_dir(folder: &Path) -> bool {
-    [EPOCH, layout::FEEDS].iter().any(|name| folder.join(name).exists())
+fn expect_folder(folder: &Path) -> Result<(), Failure> {
+    match folder.is_dir() {
+        true => Ok(()),
+        false => Err(Failure::new(format!("cannot find the folder {}", folder.display())).hint(DATA_DIR_HINT)),
+    }
+}
+
+/// Fails unless a folder is the data directory of a node, also of one without messages on disk, or has a copy of its feeds.
+fn expect_data_dir(folder: &Path) -> Result<(), Failure> {
+    if [EPOCH, layout::FEEDS].iter().any(|name| folder.join(name).exists()) {
+        return Ok(());
+    }
+    let found = format!("{} is not the data directory of a node, nor a copy", folder.display());
+    Err(Failure::new(found).hint(DATA_DIR_HINT))
 }
 
 /// Parses the age of messages. They may be kept for many years.
@@ -266,8 +329,7 @@ fn list(all: &[Stored], output: OutputOptions) -> Result<(), Failure> {
     table::print_rows(&rows.collect::<Vec<_>>(), FEEDS, output.format)
 }
 
-fn verify(all: &[Stored], mut seen: Vec<SeenHead>) -> Vec<VerifiedJson<'_>> {
-    seen.extend(heads_in_files(all));
+fn verify<'a>(all: &'a [Stored], seen: &[SeenHead]) -> Vec<VerifiedJson<'a>> {
     let mut rows = Vec::new();
     for stored in all {
         let feeds: BTreeSet<Epoch> = stored.log.feeds().iter().map(|feed| feed.epoch).collect();
@@ -368,12 +430,8 @@ fn export(all: &[Stored], pattern: Option<&Pattern>, period: &Period) -> Result<
 }
 
 fn prune(data_dir: &Path, instance: Instance, older_than: Duration) -> Result<(), Failure> {
-    let stored = open_feeds(data_dir, Some(instance))?
-        .into_iter()
-        .map(|stored| stored.log);
-    let history = history::logs_in(Arc::new(OsDisk), data_dir, instance)
-        .with_context(|| format!("cannot read {}", data_dir.display()))?;
-    let all: Vec<FeedLog> = stored.chain(history).collect();
+    let mut all = open_feeds(data_dir, Some(instance))?;
+    all.extend(open_history(data_dir, Some(instance))?);
     if all.is_empty() {
         note_empty(data_dir, Some(instance));
     }
@@ -383,7 +441,7 @@ fn prune(data_dir: &Path, instance: Instance, older_than: Duration) -> Result<()
         messages: 0,
     };
     let mut files = 0;
-    for log in all {
+    for Stored { log, .. } in all {
         files += log
             .prune(&retention, Timestamp::now())
             .context("cannot delete a file")?;
