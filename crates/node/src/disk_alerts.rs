@@ -71,9 +71,7 @@ pub(crate) async fn report(node: &Node) {
     loop {
         ticks.tick().await;
         alerts.check(node);
-        let has_room = node.history().is_none_or(|history| history.has_room() == Some(true));
-        node.keeper()
-            .report(Kind::HistoryNoRoom, node.history_problem(), |_| has_room);
+        alerts.check_history(node);
         // The previous epoch may not have stored these alerts, so this node may hear of them only after its start.
         for kind in [Kind::DataDirUnwritable, Kind::FormerName] {
             node.keeper().end_where(kind, |_| true);
@@ -104,6 +102,8 @@ struct DiskAlerts {
     failures: u32,
     /// Whether a write has failed since the start. Only a successful probe ends that trouble.
     has_failed: bool,
+    /// The uptime since which history has had no room.
+    lacks_room_since: Option<Duration>,
 }
 
 impl DiskAlerts {
@@ -140,6 +140,17 @@ impl DiskAlerts {
         let has_measured = node.uptime() >= SLOWNESS_FOUND_WITHIN;
         node.keeper()
             .report(Kind::DiskSlow, slow, |alert| alert.is_of_this_epoch || has_measured);
+    }
+
+    /// A brief use of the disk raises no alert.
+    fn check_history(&mut self, node: &Node) {
+        let (kind, problem, now) = (Kind::HistoryNoRoom, node.history_problem(), node.uptime());
+        self.lacks_room_since = problem.as_ref().map(|_| self.lacks_room_since.unwrap_or(now));
+        let lasts = self
+            .lacks_room_since
+            .is_some_and(|since| now >= since + kind.row().delay);
+        let has_room = node.history().is_none_or(|history| history.has_room() == Some(true));
+        node.keeper().report(kind, problem.filter(|_| lasts), |_| has_room);
     }
 
     /// The streams of this node that refuse appends, and that no other voter takes.
