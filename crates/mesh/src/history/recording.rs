@@ -34,7 +34,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// Pauses in the filling of holes: after a failure, and after a refusal, which a holder of 0.5.0 will repeat.
 const FILL_AFTER_FAILURE: Duration = Duration::from_secs(3);
-const FILL_AFTER_REFUSAL: Duration = Duration::from_secs(60);
+const FILL_AFTER_REFUSAL: Duration = Duration::from_secs(15);
 
 /// Maximum number of batches that are taken from the backlog for one addition to a hole.
 const FILLED_BATCHES: usize = 1_024;
