@@ -1,4 +1,4 @@
-"""`bellwether logs` on five nodes, beside `grep -F` on a file with the same lines.
+"""`bellwether logs` on five nodes, beside `grep -F` on a file with the same lines; and on one node, beside `journalctl`.
 
 Run by `scripts/bench logs`, in a network namespace of its own. Both read from the page cache, and must find as many lines.
 """
@@ -14,13 +14,15 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import journal
+
 NODES = range(1, 6)
 # One line in RARITY has this text.
 RARE, RARITY = "connection reset by peer", 10_000
 # Lines per second that each node gets. History may leave out parts of a flood.
 RATE = 10_000
 # The highest ratios: of a search to grep, and of `-n 100` to its time with a tenth of the lines.
-GOALS = {"search_to_grep": 3, "last_100_growth": 1.5}
+GOALS = {"search_to_grep": 3, "last_100_growth": 1.5, **journal.GOALS}
 USUAL = (
     "GET /api/orders/{} answered with status 200 in {} ms",
     "connection from 10.0.3.7 port {} closed after {} requests",
@@ -85,14 +87,7 @@ def measure(commands: dict[str, list[str]], lines: int, passes: int) -> dict[str
     return {name: statistics.median(each) for name, each in times.items()}
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program")
-    parser.add_argument("--lines", type=int, default=1_000_000)
-    parser.add_argument("--passes", type=int, default=9)
-    options = parser.parse_args()
-    random.seed(1)
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+def on_five_nodes(options: argparse.Namespace) -> dict[str, float]:
     logs = at(options.program, 1, "logs")
     with tempfile.TemporaryDirectory(dir=".") as name, ExitStack() as stack:
         folder, tenth = Path(name).resolve(), options.lines // 10
@@ -109,11 +104,40 @@ def main() -> None:
         figures |= measure(searches, len(range(0, options.lines, RARITY)), options.passes)
     figures["search_to_grep"] = figures["search_ms"] / figures["grep_ms"]
     figures["last_100_growth"] = figures["last_100_ms"] / figures["last_100_of_a_tenth_ms"]
-    print(f"| {options.lines:,} lines | median | goal |\n| --- | ---: | --- |")
+    return figures
+
+
+def on_a_journal(options: argparse.Namespace) -> dict[str, float]:
+    with tempfile.TemporaryDirectory(dir=".") as name, ExitStack() as stack:
+        host = journal.Host(stack, options.program, Path(name).resolve(), options.passes)
+        return journal.measure(host, options.journal_lines, options.growth)
+
+
+def print_table(title: str, figures: dict[str, float]) -> None:
+    print(f"| {title} | median | goal |\n| --- | ---: | --- |")
     for name, value in figures.items():
         goal = f"at most {GOALS[name]}: {'met' if value <= GOALS[name] else 'missed'}" if name in GOALS else ""
-        print(f"| {name} | {value:.1f} | {goal} |")
-    print("\n" + json.dumps({"benchmark": "logs", "lines": options.lines, "cores": os.cpu_count(), **figures}))
+        print(f"| {name} | {value:.{2 if value < 1 else 1}f} | {goal} |")
+    print(flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=os.path.abspath)
+    parser.add_argument("--lines", type=int, default=1_000_000, help="on five nodes; 0 leaves that part out")
+    parser.add_argument("--journal-lines", type=int, default=320_000, help="0 leaves the journal out")
+    parser.add_argument("--growth", type=int, default=10, help="the rows `grown_…` have this many times the journal's lines; 1 leaves them out")
+    parser.add_argument("--passes", type=int, default=9)
+    options = parser.parse_args()
+    random.seed(1)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    result = {"benchmark": "logs", "lines": options.lines, "journal_lines": options.journal_lines, "growth": options.growth, "cores": os.cpu_count()}
+    for lines, what, part in (options.lines, "lines", on_five_nodes), (options.journal_lines, "lines of a journal", on_a_journal):
+        if lines:
+            figures = part(options)
+            print_table(f"{lines:,} {what}", figures)
+            result |= figures
+    print(json.dumps(result))
 
 
 if __name__ == "__main__":
