@@ -3,6 +3,7 @@
 
 mod encoding;
 mod entry;
+mod latin_1;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
@@ -53,7 +54,11 @@ async fn publish(
 ) -> Result<Tally, Refusal> {
     client.may_publish_some(Some(Instance::Logging))?;
     let assurance = PublishOptions::default().assurance()?;
-    let body = read_list(body).await?;
+    let received = read_list(body).await?;
+    let body = match encoding {
+        Encoding::Json => latin_1::mended_json(&received),
+        Encoding::Protobuf => received.clone(),
+    };
     let parts = with_tree(body.clone(), move |body| encoding.parts(body)).await?;
     let mut records = Records::new(&api, &client, headers);
     let publishing = async {

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::latin_1::mended_protobuf;
 use crate::body::{List, Span, parse_flat, refusal_of};
 use crate::publish::content_type;
 use crate::records::MAX_LIST_ITEMS;
@@ -114,7 +115,9 @@ impl Encoding {
             return Err(Refusal::new(Reason::TooLarge, words));
         }
         match self {
-            Self::Protobuf => T::decode(bytes).map_err(not_protobuf),
+            Self::Protobuf => T::decode(bytes)
+                .or_else(|err| T::decode(&*mended_protobuf(part, bytes).ok_or(err)?))
+                .map_err(not_protobuf),
             Self::Json if bytes.is_empty() => Ok(T::default()),
             Self::Json => {
                 let mut value = tree::parse_within(bytes, TREE_BYTES, None).map_err(refusal_of)?;

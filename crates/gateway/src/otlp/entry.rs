@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bellwether::catalogue::families::logging::LogEntry;
+use bellwether::catalogue::log_record::{LEVEL_ABSENT, UNKNOWN_SERVICE};
 use bellwether::catalogue::{self, Message};
 use bellwether::{Draft, Node, TRACEPARENT, Timestamp};
 use bellwether_delivery::{Reason, Refusal};
@@ -35,7 +36,7 @@ impl Emitter {
             .remove("service.name")
             .map(text)
             .filter(|name| !name.is_empty());
-        let service = service.unwrap_or_else(|| "unknown_service".to_owned());
+        let service = service.unwrap_or_else(|| UNKNOWN_SERVICE.to_owned());
         Ok(Self { service, resource })
     }
 
@@ -54,6 +55,7 @@ impl Emitter {
 
     fn entry(&self, module: &str, record: LogRecord) -> Result<Value, Refusal> {
         let (level, mut values) = (level_of(&record), Values::up_to(RECORD_VALUES));
+        let has_level = (1..=24).contains(&record.severity_number) || !record.severity_text.is_empty();
         let message = match values.value(record.body)? {
             Value::Null => record.event_name.clone(),
             body => text(body),
@@ -81,6 +83,7 @@ impl Emitter {
         for (name, value) in [
             ("service", json!(self.service)),
             ("resource", json!(self.resource)),
+            (LEVEL_ABSENT, json!((!has_level).then_some(true))),
             ("trace_id", json!(hex_id(&record.trace_id, 16))),
             ("span_id", json!(hex_id(&record.span_id, 8))),
             (

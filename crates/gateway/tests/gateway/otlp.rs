@@ -97,3 +97,34 @@ async fn protobuf_is_answered_in_protobuf_and_each_service_needs_its_right() {
     }
     assert_eq!(server.published(Instance::Logging), 4);
 }
+
+#[tokio::test]
+async fn a_line_of_a_collector_keeps_its_level_and_its_bytes_of_latin_1() {
+    let (server, mut lines) = TestServer::subscribed("pattern=logging/*&severity=error").await;
+    let text = json!({"stringValue": "ERROR M~ller"});
+    let nested = json!({"kvlistValue": {"values": [{"key": "~", "value": {"arrayValue": {"values": [text]}}}]}});
+    let records =
+        json!([{"body": text, "severityNumber": 9}, {"body": text, "attributes": [{"key": "a", "value": nested}]}]);
+    let json = json!({"resourceLogs": [of_service("shop", records)]});
+    let request: ExportLogsServiceRequest = serde_json::from_value(json.clone()).unwrap();
+    for (encoding, mut body) in [
+        (JSON, json.to_string().into_bytes()),
+        (PROTOBUF, request.encode_to_vec()),
+    ] {
+        body.iter_mut()
+            .filter(|byte| **byte == b'~')
+            .for_each(|byte| *byte = 0xfc);
+        let mut client = server.client().await;
+        assert_eq!(
+            client
+                .begin("POST", "/v1/logs", &[("content-type", encoding)], body)
+                .await
+                .status(),
+            200
+        );
+        let entry = lines.next_json().await;
+        assert_eq!(entry["topic"], "logs:shop:info");
+        entry["payload"].assert_has(json!({"level": "info", "message": "ERROR Müller"}));
+        entry["payload"]["metadata"].assert_has(json!({"level_absent": true, "a": {"ü": ["ERROR Müller"]}}));
+    }
+}
