@@ -6,6 +6,7 @@
 use std::task::{Context, Poll};
 
 use bellwether::Delivery;
+use bellwether::subscriptions::{Filter, NoticeTimes, Search};
 use bellwether_access::Caller;
 use bellwether_delivery::{ClientSubscription, Refusal, Subscribed, SubscriptionEvent};
 
@@ -23,8 +24,9 @@ pub(crate) struct Deliveries {
     answer: Option<Subscribed>,
     /// The health of a named session, which decides when deliveries may be sent.
     session: Option<NamedSession>,
-    /// Whether log messages get the field `record`.
-    has_records: bool,
+    /// Set if log messages get the field `record`.
+    records: Option<Box<Filter>>,
+    times: NoticeTimes,
     chunk_bytes: usize,
 }
 
@@ -33,7 +35,7 @@ impl Deliveries {
         subscription: ClientSubscription,
         report: Subscribed,
         session: Option<NamedSession>,
-        has_records: bool,
+        (search, has_records): (Search, bool),
         client: &Client,
     ) -> Self {
         let queued_bytes = client.session().limits().queued_bytes;
@@ -41,7 +43,8 @@ impl Deliveries {
             subscription,
             answer: Some(report),
             session,
-            has_records,
+            records: has_records.then(|| Box::new(Filter::new(&search.query))),
+            times: search.times,
             chunk_bytes: CHUNK_BYTES.min(queued_bytes),
         }
     }
@@ -82,8 +85,17 @@ impl Items for Deliveries {
                     if let Some(session) = &mut self.session {
                         session.on_delivery(&delivery);
                     }
-                    out.format
-                        .delivery(&delivery, self.has_records, self.subscription.token(), &mut out.chunk);
+                    if let Delivery::Live(_) = &delivery
+                        && let Some(times) = self.times.take()
+                    {
+                        out.format.notice("gap_times", times, None, &mut out.chunk);
+                    }
+                    out.format.delivery(
+                        &delivery,
+                        self.records.as_deref(),
+                        self.subscription.token(),
+                        &mut out.chunk,
+                    );
                 }
                 SubscriptionEvent::Delivery(_) => {}
                 SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bellwether::catalogue::log_record::LogRecord;
+use bellwether::subscriptions::Filter;
 use bellwether::{Delivery, Epoch, Instance, MessageJson, NodeId, Timestamp};
 use bellwether_delivery::{ClientSubscription, Refusal, ResumeToken, notice};
 use bellwether_message::cloud_event::{CloudEvent, SPEC_VERSION};
@@ -42,11 +42,11 @@ impl StreamFormat {
         self.event(name, None, out, |out| serialize(value, out));
     }
 
-    /// Writes a delivery. `token` is the resume token after it. `with_record` adds what a log message says.
+    /// Writes a delivery. `token` is the resume token after it. With `records`, it adds what a log message says to that search.
     pub(crate) fn delivery(
         &self,
         delivery: &Delivery,
-        with_record: bool,
+        records: Option<&Filter>,
         token: Option<&mut ResumeToken>,
         out: &mut Vec<u8>,
     ) {
@@ -57,11 +57,11 @@ impl StreamFormat {
             (_, Delivery::Message(envelope)) => {
                 self.event("message", token, out, |out| {
                     MessageJson::new(envelope).write(out);
-                    if with_record && envelope.instance() == Instance::Logging {
+                    if let Some(filter) = records.filter(|_| envelope.instance() == Instance::Logging) {
                         // In place of the closing brace.
                         out.pop();
                         out.extend_from_slice(br#","record":"#);
-                        serialize(&LogRecord::read(envelope.topic(), envelope.payload()), out);
+                        serialize(&filter.record_of(&envelope.into()), out);
                         out.push(b'}');
                     }
                 });

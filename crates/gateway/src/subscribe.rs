@@ -38,10 +38,13 @@ list_routes! {
     /// ?scope 'mesh'|'zone' - zone: only messages of the nodes in the zone of this node; default: mesh
     /// ?host text[] - only messages that the nodes of these hosts have published, and only their gaps
     /// ?origin text[] - only messages with one of these as originating or reporting node; all nodes are searched
-    /// ?service text[] - only log records of these services, programs or systemd units
+    /// ?service text[] - only log records of these services, programs, containers or systemd units; `*` stands for any text
     /// ?text text<512> - only messages with this text; case-sensitive if it has a capital letter
+    /// ?regex text<512> - only messages in which this regular expression matches, where `text` is looked for
     /// ?last 1..65536 - begin with the last messages that pass all filters, this many of each instance
     /// ?until text - RFC3339 or now: only messages before this time; the stream ends after the `{"live"}` of each instance
+    /// ?own_time boolean - from, until and last go by the time that a log record states, not by the time of publishing
+    /// ?gap_times boolean - before `{"live"}`, send `{"gap_times"}` with the times around each gap; for one instance only
     /// ?records boolean - give each message of logging a `record`; a search then leaves out the topic log_summary
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
@@ -52,7 +55,7 @@ list_routes! {
     /// Message = {id: text (events/a/1767225600000/1), instance: Instance, topic event originating_node reporting_node
     ///   content_type reply_to? payload_base64?: text, correlation_id causation_id: text|null, timestamp: time,
     ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any, record?: LogRecord}
-    /// LogRecord = {text: text, level: Severity|null, program: text|null}
+    /// LogRecord = {text: text, level: Severity|null, program: text|null, time?: time, matched?: text}
     GET "/v1/subscribe" subscribe = subscribe,
         errors BadInstance BadPattern MissingPattern TooManyPatterns BadToken Stopping;
 }
@@ -72,18 +75,15 @@ pub(crate) async fn subscribe(
     let name = request.session.as_ref().map(|(store, name)| format!("{store}/{name}"));
     handover.identify(client.session(), &headers, name.as_deref().unwrap_or_default());
     let (node, session) = (api.node.clone(), client.session().clone());
-    let is_finite = request
-        .filter
-        .search
-        .as_ref()
-        .is_some_and(|search| search.query.until.is_some());
+    let search = request.filter.search.clone().unwrap_or_default();
+    let is_finite = search.query.until.is_some();
     let has_tokens = request.format.has_resume_tokens() && !is_finite;
     let (patterns, from, filter) = (request.patterns.0, request.from, request.filter);
     let (subscription, report) = ClientSubscription::open(node, session, patterns, from, filter, has_tokens).await?;
     let session = request
         .session
         .map(|(store, name)| NamedSession::start(&api.node, store, name));
-    let deliveries = Deliveries::new(subscription, report, session, request.has_records, &client);
+    let deliveries = Deliveries::new(subscription, report, session, (*search, request.has_records), &client);
     Ok(stream::respond(deliveries, request.format, &client))
 }
 
@@ -156,6 +156,12 @@ impl SubscribeRequest {
             filter.search.get_or_insert_default();
         }
         let from = match &mut filter.search {
+            Some(search) if search.query.dates_notices && patterns.0.len() > 1 => {
+                return Err(Refusal::new(
+                    Reason::BadQuery,
+                    "with `gap_times`, all patterns must be of one instance",
+                ));
+            }
             Some(search) => {
                 search.query.skips_summaries = has_records;
                 search::beginning(search, last_event.or(from))?

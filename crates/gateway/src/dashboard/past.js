@@ -54,7 +54,7 @@ export class Past {
     const last = MAX_MESSAGES;
     /** @type {Part[]} */
     const parts = [
-      { name: 'logs', patterns: ['logging/*'], filters: { host, text, severity, records: 'true' }, last: MAX_LINES, read: readLog },
+      { name: 'logs', patterns: ['logging/*'], filters: { host, text, severity, records: 'true', own_time: 'true' }, last: MAX_LINES, read: readLog },
       // Other nodes announce the loss of a host, send its pages and take acknowledgements.
       { name: 'alerts', patterns: ['alerts/*'], filters: {}, last, read: alertReader(host, titles) },
       { name: 'stops', patterns: ['lifecycle/node_lifecycle', 'lifecycle/process_lifecycle'], filters: { origin: host }, last, read: lifeReader(host) },
@@ -108,7 +108,7 @@ export class Past {
         },
         onEvent: (/** @type {string} */ name, /** @type {any} */ data) => {
           if (name === 'message') {
-            [seen, oldest] = [seen + 1, Math.min(oldest, Date.parse(data.timestamp))];
+            [seen, oldest] = [seen + 1, Math.min(oldest, Date.parse(data.record?.time ?? data.timestamp))];
             lines.push(...part.read(data));
           }
           const lack = lackOf(data);

@@ -3,7 +3,7 @@
 
 /**
  * @typedef {{id: string, event: string, timestamp: string, originating_node: string, reporting_node: string, payload: any,
- *   record?: {text: string, level: string | null, program: string | null}}} Message
+ *   record?: {text: string, level: string | null, program: string | null, time?: string, matched?: string}}} Message
  * @typedef {{at: number, kind: string, level: string, source: string, words: string, alert?: string}} Line
  * @typedef {(message: Message) => Line[]} Reader takes the messages of one replay, oldest first
  */
@@ -38,12 +38,15 @@ const after = (detail) => (detail ? `: ${textOf(detail)}` : '');
  * @param {{level: unknown, source: unknown, words: unknown, alert?: string}} about
  * @returns {Line}
  */
-const line = ({ timestamp }, kind, { level, source, words, alert }) => (
-  { at: Date.parse(timestamp), kind, level: textOf(level), source: textOf(source), words: textOf(words), alert }
+const line = ({ timestamp, record }, kind, { level, source, words, alert }) => (
+  { at: Date.parse(record?.time ?? timestamp), kind, level: textOf(level), source: textOf(source), words: textOf(words), alert }
 );
 
 /** @type {Reader} */
-export const readLog = (message) => [line(message, 'log', { level: message.record?.level, source: message.record?.program, words: message.record?.text })];
+export const readLog = (message) => {
+  const { level, program, text, matched } = message.record ?? {};
+  return [line(message, 'log', { level, source: program, words: matched ? `${text} [${matched}]` : text })];
+};
 
 /**
  * Reads changes of health, and starts: the first message of an epoch tells a start also if no other node has seen it.
