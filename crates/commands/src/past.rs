@@ -1,11 +1,13 @@
 //! Past times as people type them: `8h`, `22:00`, `yesterday`, `2026-12-23`. Times without an offset are local.
 
+mod printed;
+
 use std::time::Duration;
 
 use bellwether_client::Beginning;
 use bellwether_message::Timestamp;
 use bellwether_text::quantity;
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use jiff::Zoned;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -19,16 +21,60 @@ const MAX_LATE: Duration = Duration::from_hours(12);
 const FORMS: &str = "write how long ago, such as `8h`, or a time: `22:00`, `yesterday`, `2026-12-23` or \
                      `2026-12-23 22:00`, which are local, or `2026-12-23T22:00:00Z`";
 
-/// The options `--since` and `--until`.
-#[derive(Debug, Clone, Copy, Default, Args)]
+/// The options `--since` and `--until`, resolved together.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Period {
-    /// Show what was published from this time on: `8h` (ago); `22:00`, `yesterday`, `2026-12-23` or
-    /// `2026-12-23 22:00` in local time; or RFC 3339
-    #[arg(long, value_name = "TIME", value_parser = since, allow_hyphen_values = true)]
     pub(crate) since: Option<Timestamp>,
-    /// Show what was published before this time, and end: a time as for `--since`, or `now` for everything so far
-    #[arg(long, value_name = "TIME", value_parser = until, allow_hyphen_values = true)]
     pub(crate) until: Option<End>,
+}
+
+/// The options `--since` and `--until`.
+#[derive(Debug, Args)]
+struct TypedPeriod {
+    /// Begin at this time: `8h` (ago); `22:00`, `yesterday`, `2026-12-23 22:00` or `Dec 23 22:00` in local time; or RFC 3339
+    #[arg(long, value_name = "TIME", value_parser = since, allow_hyphen_values = true)]
+    since: Option<String>,
+    /// Show what there is before this time, and end: a time as for `--since`, a future time, or `now` for everything so far
+    #[arg(long, value_name = "TIME", value_parser = until, allow_hyphen_values = true)]
+    until: Option<String>,
+}
+
+impl TypedPeriod {
+    /// A time of day is the last that has passed. If the period would then end before it begins, it is the nearest that fits
+    /// the other end.
+    fn resolve(&self, now: &Zoned) -> Period {
+        let [first, last] = [&self.since, &self.until].map(|text| text.as_deref().unwrap_or_default());
+        let (mut since, mut until) = (parse_any(first, now), parse_any(last, now));
+        if let Some((begin, end)) = since.zip(until).filter(|(begin, end)| end < begin) {
+            let [begin, end] = [begin, end].map(|time| in_zone(time, now.time_zone().clone()));
+            match next_time_of_day(last, &begin) {
+                Some(next) => until = Some(next),
+                None => since = at_time_of_day(first, &end).or(since),
+            }
+        }
+        let until = until.map(|end| if last == "now" { End::Now } else { End::Before(end) });
+        Period { since, until }
+    }
+}
+
+impl Args for Period {
+    fn augment_args(command: Command) -> Command {
+        TypedPeriod::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        TypedPeriod::augment_args_for_update(command)
+    }
+}
+
+impl FromArgMatches for Period {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(TypedPeriod::from_arg_matches(matches)?.resolve(&local(Timestamp::now())))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|period| *self = period)
+    }
 }
 
 /// The end of a period.
@@ -62,8 +108,7 @@ impl Period {
             (Some(since), Some(End::Before(end))) if end < since => {
                 let [since, end] = [since, end].map(|time| local(time).strftime("%Y-%m-%d %H:%M:%S").to_string());
                 Err(arguments::error(format!(
-                    "`--until` is {end}, which is before `--since`, {since}: a time of day is the last one that has \
-                     passed"
+                    "`--until` is {end}, which is before `--since`, {since}"
                 )))
             }
             _ => Ok(()),
@@ -86,32 +131,47 @@ impl Period {
 
 /// The time as clocks on this host show it; in UTC if the host has no time zone.
 pub(crate) fn local(time: Timestamp) -> Zoned {
-    let time = jiff::Timestamp::from_millisecond(time.as_millis()).unwrap_or_default();
-    time.to_zoned(TimeZone::system())
+    in_zone(time, TimeZone::system())
 }
 
-fn since(text: &str) -> Result<Timestamp, String> {
-    parse(text, &local(Timestamp::now()))
+fn in_zone(time: Timestamp, zone: TimeZone) -> Zoned {
+    jiff::Timestamp::from_millisecond(time.as_millis())
+        .unwrap_or_default()
+        .to_zoned(zone)
 }
 
-fn until(text: &str) -> Result<End, String> {
-    match text {
-        "now" => Ok(End::Now),
-        text => since(text).map(End::Before),
+fn since(text: &str) -> Result<String, String> {
+    parse(text, &local(Timestamp::now())).map(|_| text.trim().to_owned())
+}
+
+fn until(text: &str) -> Result<String, String> {
+    let time = parse_any(text, &local(Timestamp::now()));
+    time.map(|_| text.trim().to_owned())
+        .ok_or_else(|| format!("it is not a time; {FORMS}"))
+}
+
+/// Reads a time that has passed at `now`.
+fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+    match parse_any(text, now) {
+        Some(time) if time <= timestamp(now) => Ok(time),
+        Some(_) => Err(format!("it is still to come; {FORMS}")),
+        None => Err(format!("it is not a past time; {FORMS}")),
     }
 }
 
-/// Reads a time that has passed at `now`, whose zone is the local one. A date alone is its first moment, and a time of
-/// day that is still to come today is taken from yesterday.
-fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+/// Reads a time; the zone of `now` is the local zone. A date alone is its first moment, and a time of day that is still to come
+/// today is taken from yesterday.
+fn parse_any(text: &str, now: &Zoned) -> Option<Timestamp> {
     let present = timestamp(now);
     let beginning_of = |date: Date| at_local(&date.to_string(), now);
     let text = text.trim();
     let on = |date: Date, time: &str| on_date(date, time.trim_start(), now);
-    let time = match text {
+    match text {
         "now" => Some(present),
         "today" => beginning_of(now.date()),
         "yesterday" => now.date().yesterday().ok().and_then(beginning_of),
+        "tomorrow" => now.date().tomorrow().ok().and_then(beginning_of),
+        text if let Some(time) = text.strip_prefix("tomorrow ") => on(now.date().tomorrow().ok()?, time),
         text if let Some(time) = text.strip_prefix("today ") => on(now.date(), time),
         text if let Some(time) = text.strip_prefix("yesterday ") => {
             on(now.date().yesterday().unwrap_or_default(), time)
@@ -120,12 +180,8 @@ fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
             .map(|age| present.before(age))
             .or_else(|| at_time_of_day(text, now))
             .or_else(|| at_local(text, now))
-            .or_else(|| text.parse().ok()),
-    };
-    match time {
-        Some(time) if time <= present => Ok(time),
-        Some(_) => Err(format!("it is still to come; {FORMS}")),
-        None => Err(format!("it is not a past time; {FORMS}")),
+            .or_else(|| text.parse().ok())
+            .or_else(|| printed::parse(text, now)),
     }
 }
 
@@ -163,6 +219,12 @@ fn at_time_of_day(text: &str, now: &Zoned) -> Option<Timestamp> {
         true => Some(today),
         false => on(now.date().yesterday().ok()?),
     }
+}
+
+/// When clocks next show this time of day.
+fn next_time_of_day(text: &str, from: &Zoned) -> Option<Timestamp> {
+    let same_day = on_date(from.date(), text, from).filter(|time| *time >= timestamp(from));
+    same_day.or_else(|| on_date(from.date().tomorrow().ok()?, text, from))
 }
 
 /// When clocks show this time of day on a date.
@@ -260,6 +322,19 @@ mod tests {
             ("2026-12-23", "2026-12-22T23:00:00Z"),
             ("2026-12-23 22:00", "2026-12-23T21:00:00Z"),
             ("2026-12-23T22:00:30", "2026-12-23T21:00:30Z"),
+            // As `logs` and journalctl print them.
+            ("Dec 23 22:00:30", "2026-12-23T21:00:30Z"),
+            ("Dec  3 22:00:30.123456", "2026-12-03T21:00:30.123Z"),
+            ("Jul 01 22:00", "2026-07-01T20:00:00Z"),
+            ("Wed 2026-12-23 22:00:30 CET", "2026-12-23T21:00:30Z"),
+            ("Wed 2026-12-23 22:00:30.123456 UTC", "2026-12-23T22:00:30.123Z"),
+            ("Wed 2026-12-23 22:00:30 -03", "2026-12-24T01:00:30Z"),
+            ("Sun 2026-10-25 02:30:00 CEST", "2026-10-25T00:30:00Z"),
+            ("Sun 2026-10-25 02:30:00 CET", "2026-10-25T01:30:00Z"),
+            ("2026-12-23T22:00:30.123456+0100", "2026-12-23T21:00:30.123Z"),
+            ("1795258674.123456", "2026-11-21T10:57:54.123Z"),
+            ("1795258674123456", "2026-11-21T10:57:54.123Z"),
+            ("@1795258674", "2026-11-21T10:57:54Z"),
             // Summer time.
             ("2026-07-01 22:00", "2026-07-01T20:00:00Z"),
             ("2026-12-23T22:00:00Z", "2026-12-23T22:00:00Z"),
@@ -280,6 +355,9 @@ mod tests {
             ("23.12.2026", "not a past time"),
             ("26-12-23", "not a past time"),
             ("2026-02-30", "not a past time"),
+            ("Wed 2026-12-23 22:00:30 EST", "not a past time"),
+            ("20261223", "not a past time"),
+            ("Dec 25 10:00", "still to come"),
             ("today 22:00", "still to come"),
             ("2026-12-25", "still to come"),
             ("2026-12-24T08:00:01Z", "still to come"),
@@ -307,5 +385,30 @@ mod tests {
             [4, 5, 6, 7].map(|ms| bounded.includes(time(ms))),
             [false, true, true, false]
         );
+    }
+
+    #[test]
+    fn both_ends_are_resolved_together_and_the_end_may_be_in_the_future() {
+        for (since, until, expected) in [
+            ("22:00", "6:00", ["23T21", "24T05"]),
+            ("8:00", "10:00", ["24T07", "24T09"]),
+            ("10:00", "11:00", ["23T09", "23T10"]),
+            ("1h", "23:00", ["24T07", "24T22"]),
+            ("8:00", "2026-12-20 10:00", ["20T07", "20T09"]),
+            ("today", "tomorrow", ["23T23", "24T23"]),
+            ("Dec 24 08:00", "Dec 25 08:00", ["24T07", "25T07"]),
+        ] {
+            let period = TypedPeriod {
+                since: Some(since.into()),
+                until: Some(until.into()),
+            }
+            .resolve(&now());
+            let [begin, end] = expected.map(|hour| format!("2026-12-{hour}:00:00Z").parse::<Timestamp>().ok());
+            assert_eq!(
+                (period.since, period.until),
+                (begin, end.map(End::Before)),
+                "{since} to {until}"
+            );
+        }
     }
 }
