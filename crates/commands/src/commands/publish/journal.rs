@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
 use self::cursor_file::CursorFile;
-use self::record::{Record, shortened};
+use self::record::{Record, boot_of, lasting_part, shortened};
 use super::lasting::{Patience, Sender, report_absences};
 use super::tally::{LineError, Tally};
 use super::{PendingBatch, Publish};
@@ -30,13 +30,26 @@ const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Publishes records until a signal arrives.
 pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), Failure> {
     let cursor = CursorFile::open(options.cursor_file.as_deref())?;
-    let (_journalctl, lines) = follow(cursor.get()).context("cannot run `journalctl`, which comes with systemd")?;
+    let mut start = cursor.get();
+    if let Some(given) = start
+        && !is_usable(given).await
+    {
+        let path = cursor.path().display();
+        print_warnings([format!(
+            "the cursor in {path} is damaged, or ahead of the journal; going on from the beginning of this boot, so records \
+             of earlier boots may be missing"
+        )]);
+        start = None;
+    }
+    // Without `--all`, fields beyond 4 KiB are `null`.
+    let (_journalctl, lines) = read(start, &["--follow", "--no-tail", "--all"])
+        .context("cannot run `journalctl`, which comes with systemd")?;
     let mut shipper = Shipper {
         options,
         template,
         sender: Sender::connect(options, Patience::Endless).await?,
         lines,
-        expected_first: cursor.get().map(str::to_owned),
+        expected_first: start.map(str::to_owned),
         cursor,
         tally: Tally::default(),
     };
@@ -50,11 +63,33 @@ pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), F
         .and(shipper.tally.print(options.node.format()))
 }
 
+/// Whether reading from a cursor brings all new records. If the journal no longer has its record, `journalctl` seeks the time
+/// in the cursor. After a clock that was ahead, it would skip all records up to that time.
+async fn is_usable(cursor: &str) -> bool {
+    let first = first_record(None, &[]).await;
+    let first = first.as_deref().unwrap_or_default();
+    match boot_of(first).filter(|boot| Some(*boot) != boot_of(cursor)) {
+        Some(boot) => {
+            let reached = first_record(Some(cursor), &[&format!("_BOOT_ID={boot}")]).await;
+            reached.is_some_and(|reached| lasting_part(&reached) == lasting_part(first))
+        }
+        None => first_record(Some(cursor), &[]).await.is_some(),
+    }
+}
+
+/// The cursor of the first record that [`read`] gives.
+async fn first_record(cursor: Option<&str>, matches: &[&str]) -> Option<String> {
+    let (_journalctl, mut lines) = read(cursor, matches).ok()?;
+    match lines.next().await.ok()?? {
+        Line::Whole(line) => Record::parse(line).cursor,
+        _ => None,
+    }
+}
+
 /// Starts `journalctl` at the record of a cursor, or else at the beginning of this boot.
-fn follow(cursor: Option<&str>) -> std::io::Result<(Child, Lines)> {
+fn read(cursor: Option<&str>, arguments: &[&str]) -> std::io::Result<(Child, Lines)> {
     let mut command = Command::new("journalctl");
-    // Without `--all`, fields beyond 4 KiB are `null`.
-    command.args(["--follow", "--no-tail", "--all", "--output=json"]);
+    command.args(arguments).arg("--output=json");
     match cursor {
         // In some versions, `--follow` leaves out earlier boots unless it has `--merge`, and `--after-cursor` skips a record
         // if the record of the cursor is gone.
@@ -102,9 +137,7 @@ impl Shipper<'_> {
                 line = self.lines.next() => line.context("cannot read the journal")?,
             };
             let Some(line) = line else {
-                let path = self.cursor.path().display();
-                let hint =
-                    format!("It needs root or the group systemd-journal. If it refuses the cursor, delete {path}.");
+                let hint = "It needs root or the group systemd-journal.";
                 return Err(Failure::new("`journalctl` has ended").hint(hint));
             };
             let mut shipping = pin!(self.ship_from(line));

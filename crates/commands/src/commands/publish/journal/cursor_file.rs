@@ -49,6 +49,8 @@ impl CursorFile {
         }
         let text = match read_text(&path, MAX_FILE_BYTES) {
             Err(err) if err.kind() == ErrorKind::NotFound => String::new(),
+            // It is replaced like any other cursor that `journalctl` refuses.
+            Err(err) if err.kind() == ErrorKind::InvalidData => "damaged".to_owned(),
             text => text?,
         };
         Ok(Self {

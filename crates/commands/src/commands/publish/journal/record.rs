@@ -32,23 +32,34 @@ impl Record {
         // The level follows the time.
         let level = message.as_deref().and_then(|text| text.split_whitespace().nth(1));
         let is_own_debug_line = is_own && matches!(level, Some("DEBUG" | "TRACE"));
-        let mut with_text = || {
-            *fields.get_mut(MESSAGE).filter(|raw| raw.get().starts_with('['))? =
-                to_raw_value(message.as_ref()?).ok()?;
-            serde_json::to_vec(&fields).ok()
-        };
+        if let Some(bytes) = fields.get_mut(MESSAGE).filter(|raw| raw.get().starts_with('['))
+            && let Some(text) = message.and_then(|text| to_raw_value(&text).ok())
+        {
+            *bytes = text;
+        }
+        // `journalctl` writes the fields in a random order. Sorted, they take a third less in packed history.
+        let sorted = serde_json::to_vec(&fields).ok().filter(|_| !fields.is_empty());
         Self {
             cursor,
-            payload: with_text().map_or(line, Bytes::from),
+            payload: sorted.map_or(line, Bytes::from),
             is_own_debug_line,
         }
     }
 
-    /// Whether a cursor names this record. Its part before the boot changes when journald moves the record from memory to disk.
+    /// Whether a cursor names this record.
     pub(super) fn is_at(&self, cursor: &str) -> bool {
-        let lasting = &cursor[cursor.find(";b=").unwrap_or(0)..];
-        self.cursor.as_ref().is_some_and(|own| own.ends_with(lasting))
+        self.cursor.as_deref().map(lasting_part) == Some(lasting_part(cursor))
     }
+}
+
+/// The part of a cursor that stays when journald moves its record from memory to disk.
+pub(super) fn lasting_part(cursor: &str) -> &str {
+    &cursor[cursor.find(";b=").unwrap_or(0)..]
+}
+
+/// The id of the boot in a cursor.
+pub(super) fn boot_of(cursor: &str) -> Option<&str> {
+    cursor.split(';').find_map(|part| part.strip_prefix("b="))
 }
 
 /// A record with only the beginnings of its long fields.
@@ -106,6 +117,16 @@ mod tests {
                 expected,
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn fields_are_sorted_and_other_lines_stay() {
+        for (line, expected) in [
+            (r#"{"_PID":"1", "B":[1],"A":null}"#, r#"{"A":null,"B":[1],"_PID":"1"}"#),
+            ("-- x", "-- x"),
+        ] {
+            assert_eq!(Record::parse(line.into()).payload, expected);
         }
     }
 }
