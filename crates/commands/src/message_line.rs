@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bellwether::catalogue::log_record::{LogRecord, decoded};
 use bellwether::catalogue::severity::severity_of;
+use bellwether::subscriptions::Candidate;
 use bellwether_message::{Instance, Severity, Timestamp};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -145,6 +146,18 @@ impl Message<'_> {
     pub(crate) fn record(&self) -> Option<LogRecord> {
         let text = self.is_log().then(|| self.text())??;
         Some(LogRecord::read(&self.topic, text.as_bytes()))
+    }
+
+    /// The message for a filter, with its [text](Self::text) as the payload.
+    pub(crate) fn candidate<'a>(&'a self, text: &'a str) -> Candidate<'a> {
+        Candidate {
+            instance: self.instance.parse().ok(),
+            topic: &self.topic,
+            event: &self.event,
+            nodes: [&self.originating_node, &self.reporting_node],
+            arrival: self.timestamp.parse().unwrap_or(Timestamp::from_millis(0)),
+            payload: text.as_bytes(),
+        }
     }
 
     fn is_log(&self) -> bool {

@@ -10,7 +10,9 @@ use bellwether_client::{
     SubscribeError, Subscribed, Subscription,
 };
 use bellwether_message::json::{JsonWriter, add_cursor};
+use bellwether_message::views::roster::ListedLife;
 use bellwether_message::{Instance, Pattern, Severity, SubscriptionScope};
+use bellwether_problems::words::shortened;
 use bytes::Bytes;
 
 use self::filter::Filter;
@@ -48,6 +50,7 @@ impl Subscribe {
         let (format, _) = self.print.format_and_theme()?;
         block_on(async {
             let client = self.node.connect().await?;
+            name_strangers(&client, self.filter.origins()).await;
             if let Some(until) = self.until {
                 let subscriptions = self.open_each(&client).await?;
                 return retained::print(self.printer(format), subscriptions, until).await;
@@ -66,9 +69,9 @@ impl Subscribe {
         patterns: Vec<(Instance, Pattern)>,
     ) -> impl Future<Output = Result<Subscription, SubscribeError>> + use<> {
         // `--last` counts the messages of all nodes.
-        let is_search = !self.filter.origins.is_empty() && !matches!(self.from, Some(Beginning::Last(_)));
+        let is_search = !self.filter.origins().is_empty() && !matches!(self.from, Some(Beginning::Last(_)));
         let search =
-            is_search.then(|| (self.request(client, patterns.clone())).parameter("origin", &self.filter.origins));
+            is_search.then(|| (self.request(client, patterns.clone())).parameter("origin", self.filter.origins()));
         let plain = self.request(client, patterns);
         async move {
             let Some(search) = search else {
@@ -120,6 +123,25 @@ impl Subscribe {
             }
             err => err.into(),
         }
+    }
+}
+
+/// Says which of the hosts are no members, since a mistyped name looks like a quiet host. Says nothing if the client may not
+/// list the members.
+pub(super) async fn name_strangers(client: &Client, hosts: &[impl ToString]) {
+    if hosts.is_empty() {
+        return;
+    }
+    let Ok(lives) = client.get::<Vec<ListedLife>>("/v1/lives").await else {
+        return;
+    };
+    let mut strangers = Vec::from_iter(hosts.iter().map(ToString::to_string));
+    strangers.retain(|host| lives.iter().all(|life| life.node.as_str() != host));
+    if !strangers.is_empty() {
+        print_stderr(format_args!(
+            "-- {}: no member has this name. If the host has left, the copy of its messages may be gone",
+            shortened(strangers, ", ")
+        ));
     }
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 
 use crate::arguments::values::{event, scope, severity};
 use crate::commands::subscribe::Subscribe;
-use crate::commands::subscribe::filter::{Filter, Text};
+use crate::commands::subscribe::filter::Filter;
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::past::Period;
@@ -41,7 +41,7 @@ pub(crate) struct Tail {
     /// Show only messages with this text in their topic, event or payload; case-sensitive if it contains a capital
     /// letter
     #[arg(long, value_name = "TEXT", value_parser = text)]
-    grep: Option<Text>,
+    grep: Option<String>,
     /// Show only messages of this severity or a higher one
     #[arg(long, value_parser = severity())]
     severity: Option<Severity>,
@@ -69,10 +69,8 @@ impl Tail {
             until: self.period.until,
             filter: Filter {
                 events: self.events,
-                origins: self.origins,
-                text: self.grep,
-                severity: self.severity,
                 without_reserved: !self.patterns.iter().any(is_reserved),
+                ..Filter::new(&self.origins, &self.grep.unwrap_or_default(), self.severity)
             },
             patterns: match self.patterns.is_empty() {
                 true => Instance::ALL.map(|instance| (instance, all_topics())).into(),
@@ -102,10 +100,10 @@ fn instance_pattern(text: &str) -> Result<(Instance, Pattern), String> {
     ))
 }
 
-fn text(text: &str) -> Result<Text, String> {
+fn text(text: &str) -> Result<String, String> {
     match text {
         "" => Err("it is empty; give the text to search for".to_owned()),
-        text => Ok(Text::new(text)),
+        text => Ok(text.to_owned()),
     }
 }
 

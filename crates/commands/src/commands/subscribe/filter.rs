@@ -1,92 +1,69 @@
 //! Selects the messages to print. Pure.
 
+use bellwether::subscriptions::{Filter as Conditions, Query};
 use bellwether_client::Subscribed;
-use bellwether_message::{Instance, NodeId, Severity};
+use bellwether_message::{NodeId, Severity};
 
 use crate::message_line::Message;
 
 /// Conditions that a message must meet, all of them. The default accepts every message.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Filter {
     /// The event tag is one of these; any if empty.
     pub(crate) events: Vec<String>,
-    /// The message originated on one of these nodes or was published by one; any if empty.
-    pub(crate) origins: Vec<NodeId>,
-    /// The topic, event or payload contains this text.
-    pub(crate) text: Option<Text>,
-    /// The message has this severity or a higher one.
-    pub(crate) severity: Option<Severity>,
+    /// Origins, text and severity, as nodes check them in a search.
+    pub(crate) conditions: Option<Conditions>,
     /// The message is not one of the mesh's own, whose topics begin with `$`.
     pub(crate) without_reserved: bool,
 }
 
-/// Text to search for. Its case is ignored unless it contains a capital letter.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Text {
-    needle: String,
-    case_sensitive: bool,
-}
-
 impl Filter {
+    pub(crate) fn new(origins: &[NodeId], text: &str, severity: Option<Severity>) -> Self {
+        let query = Query {
+            origins: origins.iter().map(NodeId::to_string).collect(),
+            text: text.to_owned(),
+            severity: severity.map(Severity::name).unwrap_or_default().to_owned(),
+            ..Query::default()
+        };
+        Self {
+            conditions: (query != Query::default()).then(|| Conditions::new(&query).in_whole_messages()),
+            ..Self::default()
+        }
+    }
+
     /// Whether to print a message, given in its JSON form. One that cannot be parsed is printed, so that nothing is
     /// hidden.
     pub(super) fn passes(&self, json: &[u8]) -> bool {
-        if *self == Self::default() {
+        if self.events.is_empty() && self.conditions.is_none() && !self.without_reserved {
             return true;
         }
         serde_json::from_slice(json).map_or(true, |message| self.matches(&message))
     }
 
+    /// The nodes whose messages are wanted; all if empty.
+    pub(super) fn origins(&self) -> &[String] {
+        self.conditions
+            .as_ref()
+            .map_or(&[], |conditions| &conditions.query().origins)
+    }
+
     /// Takes the nodes that were not asked for out of a report.
     pub(super) fn narrow(&self, report: &mut Subscribed) {
-        let is_wanted = |node: &NodeId| self.origins.is_empty() || self.origins.contains(node);
+        let origins = self.origins();
+        let is_wanted = |node: &NodeId| origins.is_empty() || origins.iter().any(|origin| origin == node.as_str());
         report.unreached.retain(is_wanted);
         report.not_yet.retain(is_wanted);
     }
 
     fn matches(&self, message: &Message<'_>) -> bool {
-        let is_one_of = |nodes: &[NodeId], node: &str| nodes.iter().any(|origin| origin.as_str() == node);
         if self.without_reserved && message.topic.starts_with('$') {
             return false;
         }
-        let is_event = self.events.is_empty() || self.events.iter().any(|event| *event == message.event);
-        let is_origin = self.origins.is_empty()
-            || is_one_of(&self.origins, &message.originating_node)
-            || is_one_of(&self.origins, &message.reporting_node);
-        is_event
-            && is_origin
-            && self.text.as_ref().is_none_or(|text| text.is_in(message))
-            && self.severity.is_none_or(|minimum| has_severity(message, minimum))
+        let is_accepted =
+            |conditions: &Conditions| conditions.accepts(&message.candidate(&message.text().unwrap_or_default()));
+        (self.events.is_empty() || self.events.iter().any(|event| *event == message.event))
+            && self.conditions.as_ref().is_none_or(is_accepted)
     }
-}
-
-impl Text {
-    pub(crate) fn new(needle: &str) -> Self {
-        let case_sensitive = needle.chars().any(char::is_uppercase);
-        Self {
-            needle: needle.to_owned(),
-            case_sensitive,
-        }
-    }
-
-    fn is_in(&self, message: &Message<'_>) -> bool {
-        let payload = message.text().unwrap_or_default();
-        let words = message.record().map(|record| record.text).unwrap_or_default();
-        [&*message.topic, &*message.event, &*payload, &*words]
-            .iter()
-            .any(|text| match self.case_sensitive {
-                true => text.contains(&self.needle),
-                false => text.to_lowercase().contains(&self.needle),
-            })
-    }
-}
-
-fn has_severity(message: &Message<'_>, minimum: Severity) -> bool {
-    // The severities of an instance of a later version are unknown, so nothing of it is hidden.
-    let Ok(instance) = message.instance.parse::<Instance>() else {
-        return true;
-    };
-    message.severity_in(instance) >= Some(minimum)
 }
 
 #[cfg(test)]
@@ -126,9 +103,12 @@ mod tests {
         };
         assert!(passes(&events(&["other", "raised"])));
         assert!(!passes(&events(&["raise"])));
-        let origins = |nodes: &[&str]| Filter {
-            origins: nodes.iter().map(|node| NodeId::new(node).unwrap()).collect(),
-            ..Filter::default()
+        let origins = |nodes: &[&str]| {
+            Filter::new(
+                &Vec::from_iter(nodes.iter().map(|node| NodeId::new(node).unwrap())),
+                "",
+                None,
+            )
         };
         for (nodes, expected) in [(&["a"][..], true), (&["b"], true), (&["c", "b"], true), (&["c"], false)] {
             assert_eq!(passes(&origins(nodes)), expected, "{nodes:?}");
@@ -137,10 +117,7 @@ mod tests {
 
     #[test]
     fn text_is_found_in_topic_event_and_payload_and_capitals_make_it_case_sensitive() {
-        let text = |needle: &str| Filter {
-            text: Some(Text::new(needle)),
-            ..Filter::default()
-        };
+        let text = |needle: &str| Filter::new(&[], needle, None);
         for (needle, expected) in [
             ("disk full", true),
             ("Disk", true),
@@ -159,10 +136,7 @@ mod tests {
 
     #[test]
     fn a_message_without_a_known_severity_does_not_pass_a_minimum() {
-        let at_least = |severity| Filter {
-            severity: Some(severity),
-            ..Filter::default()
-        };
+        let at_least = |severity| Filter::new(&[], "", Some(severity));
         assert!(passes(&at_least(Severity::Warning)) && passes(&at_least(Severity::Error)));
         assert!(!passes(&at_least(Severity::Critical)));
         for (payload, expected) in [
