@@ -127,6 +127,10 @@ async fn files_and_copies_are_searched_and_only_the_named_hosts_are_missed() {
     log(&c, 0..500).await;
     let has_last_line = |holder| has_copy(&lab, holder, "c", 499);
     until("the lines of c are copied", || has_last_line("a") || has_last_line("b")).await;
+    let last_time = c.ask("logs --host c -n 1").await["timestamp"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     c.kill().await;
     for node in [&a, &b] {
         finds(node, "--host b -n 3", "b 499, b 500, b 501").await;
@@ -135,7 +139,9 @@ async fn files_and_copies_are_searched_and_only_the_named_hosts_are_missed() {
         let found = node.run("logs -g 77 -n 6").await;
         assert_eq!(texts(&found), "b 477, c 77, c 177, c 277, c 377, c 477");
         assert!(
-            found.stderr.starts_with("-- c: ") && found.stderr.lines().count() == 1,
+            found.stderr.starts_with("-- c: ")
+                && found.stderr.contains(&format!(" after {last_time}"))
+                && found.stderr.lines().count() == 1,
             "{found:?}"
         );
     }
@@ -272,6 +278,17 @@ async fn lines_that_a_client_may_not_receive_are_neither_shown_nor_counted() {
     assert_ne!(answer.next_json().await["subscribed"], Value::Null);
     assert_eq!(answer.next_json().await["live"]["replayed"], 0);
     assert_eq!(answer.next().await, None);
+
+    for errors in [json!([{"message": "three"}]), json!([])] {
+        let summary = json!({"top_errors": errors}).to_string();
+        Finished::of(a.command("pub logging log_summary").arg(summary))
+            .await
+            .expect(0, &[]);
+    }
+    let client = b.client().await.with_token(token.last_line());
+    let mut summaries = client.open("pattern=logging/log_summary&from=earliest").await;
+    summaries.next_json().await;
+    assert_eq!(summaries.next_json().await["payload"], json!({"top_errors": []}));
 }
 
 #[tokio::test]
@@ -287,6 +304,8 @@ async fn a_record_in_latin_1_is_found_and_a_wrong_search_is_refused() {
     assert!(tail.stdout.contains("Müller"), "{tail:?}");
     for (query, words) in [
         ("last=0", "from 1 to 65536"),
+        ("regex=a(", "unclosed group"),
+        ("gap_times=true&pattern=alerts/*", "one instance"),
         ("text=", "1 to 512 bytes"),
         ("until=soon", "`until` is `soon`"),
         ("until=now&from=live", "leave `from` out"),
@@ -332,4 +351,70 @@ async fn the_absent_holder_of_a_forgotten_host_is_named() {
     tail.expect(1, &[]);
     let end: Value = serde_json::from_str(tail.last_line()).unwrap();
     assert_eq!(end["live"]["incomplete"], json!([holder.name()]));
+}
+
+/// Publishes lines as the journal of each node would ship them, late and out of order, and searches them at both nodes.
+async fn expect_lines_as_written(a: &Process, b: &Process) {
+    wait_until_linked(&[a, b]).await;
+    for (node, second, line) in [
+        (a, 4, "level=error msg=effect status=503"),
+        (a, 3, "level=info msg=waiting"),
+        (b, 5, "level=info msg=recovered"),
+        (b, 2, "level=error msg=cause"),
+        (b, 1, "level=info msg=started"),
+    ] {
+        let record = json!({
+            "MESSAGE": line, "PRIORITY": "6", "CONTAINER_NAME": format!("shop-{}", node.name()),
+            "__REALTIME_TIMESTAMP": format!("170000000{second}000000"),
+        });
+        node.client()
+            .await
+            .publish("logging", "journal", record.to_string())
+            .await;
+    }
+    for node in [a, b] {
+        for (options, expected) in [
+            ("-u shop-*", "started, cause, waiting, effect, recovered"),
+            ("--host b --arrival", "recovered, cause, started"),
+            ("-n 2", "effect, recovered"),
+            ("-p err", "cause, effect"),
+            ("--since @1700000002 --until @1700000004", "cause, waiting"),
+            ("-g status=50 --until tomorrow", "effect [status=503]"),
+            ("-E -g ^(cau|rec)", "cause, recovered"),
+            ("-p err -n 1 -C 1", "waiting, effect"),
+        ] {
+            finds(node, options, expected).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn late_lines_have_their_own_time_and_a_search_in_vain_gets_a_hint() {
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    let b = lab.node("b").seed(a.mesh()).start().await;
+    expect_lines_as_written(&a, &b).await;
+    a.run("logs -g cause|effect").await.expect(0, &["use -E"]);
+    a.run("logs -E (").await.expect(2, &["unclosed group"]);
+    for line in ["tail --origin bb", "logs -f -n 0 --host bb"] {
+        let mut following = spawn(&mut a.command(line));
+        let mut said = BufReader::new(following.stderr.take().unwrap()).lines();
+        let hint = soon("the hint", said.next_line()).await.unwrap().unwrap();
+        assert!(hint.starts_with("-- bb: no member has this name"), "{line}: {hint}");
+    }
+}
+
+#[tokio::test]
+async fn nodes_that_read_only_the_wrapping_give_the_same_lines() {
+    for earlier in earlier_releases([0, 5, 0]..[0, 6, 0]) {
+        let lab = Lab::default();
+        let a = lab.node("a").start().await;
+        let b = lab.node("b").program(&earlier).seed(a.mesh()).start().await;
+        expect_lines_as_written(&a, &b).await;
+        let mut of_release = tokio::process::Command::new(&earlier);
+        of_release
+            .env_clear()
+            .args(["logs", "--node", &b.url(), "-g", "waiting", "-n", "1"]);
+        assert_eq!(texts(&Finished::of(&mut of_release).await), "level=info msg=waiting");
+    }
 }
