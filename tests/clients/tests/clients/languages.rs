@@ -11,7 +11,7 @@ use bellwether_tests::{Lab, Process};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::program::{installed, is_installed_from_conda};
+use crate::program::{build_go, installed, is_installed_from_conda};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/languages");
 const WITHIN: Duration = Duration::from_secs(60);
@@ -75,18 +75,7 @@ async fn start(lab: &Lab, nodes: &[Process], section: (&str, &str)) -> Option<Ru
         ),
         "javascript" => Running::start(Command::new("node").arg(file("page.mjs"))),
         "go" if !is_installed_from_conda("go") => return None,
-        "go" => {
-            let mut go = Command::new(installed().join("go/bin/go"));
-            // Without optimisation: most of the time goes into building the standard library.
-            go.args(["build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-w"])
-                .arg(file("page.go"))
-                .current_dir(lab.folder());
-            go.env("GOCACHE", installed().join("go-builds"))
-                .env("GOTOOLCHAIN", "local")
-                .env("CGO_ENABLED", "0");
-            assert!(go.status().await.expect("it is installed").success());
-            Running::start(&mut Command::new(lab.folder().join("page")))
-        }
+        "go" => Running::start(&mut Command::new(build_go(&file("page.go"), lab.folder()).await)),
         other => panic!("no way to run {other}"),
     })
 }

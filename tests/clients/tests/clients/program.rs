@@ -173,3 +173,17 @@ pub(crate) fn is_installed_from_conda(name: &str) -> bool {
     }
     false
 }
+
+/// Builds a program of Go into a folder, and returns its path.
+pub(crate) async fn build_go(source: &Path, folder: &Path) -> PathBuf {
+    let mut go = Command::new(installed().join("go/bin/go"));
+    // Without optimisation: most of the time goes into building the standard library.
+    go.args(["build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-w"])
+        .arg(source)
+        .current_dir(folder);
+    go.env("GOCACHE", installed().join("go-builds"))
+        .env("GOTOOLCHAIN", "local")
+        .env("CGO_ENABLED", "0");
+    assert!(go.status().await.expect("it is installed").success());
+    folder.join(source.file_stem().expect("it is a file"))
+}

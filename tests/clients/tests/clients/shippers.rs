@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use bellwether_tests::deadline::{patiently, under_load};
 use bellwether_tests::environment::skip;
-use bellwether_tests::program::{find_built, signal};
+use bellwether_tests::program::{Finished, find_built, signal};
 use bellwether_tests::{Lab, Process};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
-use crate::program::target;
+use crate::program::{build_go, is_installed_from_conda, programs, target};
 
 const PAGE: &str = include_str!("../../../../crates/manual/operations/fleet.md");
 /// Has characters that JSON must escape.
@@ -195,15 +195,16 @@ fn on_own_host(lab: &Lab, boot: u8, line: &str) -> Command {
     command
 }
 
-#[tokio::test]
-async fn the_journal_arrives_whole_and_once_over_a_stop_of_the_node_and_a_boot() {
+/// A lab for [`on_own_host`], with two boots; `None` if the test must be skipped.
+async fn lab_with_journal() -> Option<Lab> {
     let may_mount = Command::new("unshare").args(["--mount", "true"]).status().await;
     if !Path::new("/lib/systemd/systemd-journald").exists() || !may_mount.is_ok_and(|status| status.success()) {
-        return skip(format_args!("a journal of the test's own needs systemd and root"));
+        skip(format_args!("a journal of the test's own needs systemd and root"));
+        return None;
     }
     let lab = Lab::default();
     for folder in ["log/journal", "run/systemd/journald.conf.d"] {
-        std::fs::create_dir_all(lab.folder().join(folder)).unwrap();
+        std::fs::create_dir_all(lab.folder().join(folder)).expect("the lab is writable");
     }
     lab.write(
         "run/systemd/journald.conf.d/own.conf",
@@ -216,6 +217,12 @@ async fn the_journal_arrives_whole_and_once_over_a_stop_of_the_node_and_a_boot()
             &format!("00000000-0000-4000-8000-{boot:012}\n"),
         );
     }
+    Some(lab)
+}
+
+#[tokio::test]
+async fn the_journal_arrives_whole_and_once_over_a_stop_of_the_node_and_a_boot() {
+    let Some(lab) = lab_with_journal().await else { return };
     let config = lab.write("node.toml", "[instances.logging]\nmax_payload_bytes = 50000");
     let mut node = lab.node("a").config(&config).start().await;
     let journald =
@@ -266,4 +273,133 @@ async fn the_journal_arrives_whole_and_once_over_a_stop_of_the_node_and_a_boot()
         received(&node, fields, 3).await,
         ["without a node", "at the shutdown", "at the boot"]
     );
+}
+
+/// What a command prints on the host of a lab, in its first boot.
+async fn printed(lab: &Lab, line: &str) -> String {
+    let finished = Finished::of(&mut on_own_host(lab, 1, line)).await;
+    assert_eq!(finished.code, Some(0), "{line}: {finished:?}");
+    finished.stdout
+}
+
+/// The words after `#`, by which the programs `loggers.*` tell their lines apart. They have no order: under load, the journal
+/// can stamp some lines so late that the time in the line counts.
+fn marks(output: &str) -> BTreeSet<String> {
+    let marks = output
+        .lines()
+        .filter_map(|line| line.split_once('#')?.1.split([' ', '"']).next());
+    marks.map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn lines_of_real_loggers_that_are_shipped_late_are_found_as_they_were_written() {
+    let Some(lab) = lab_with_journal().await.filter(|_| is_installed_from_conda("go")) else {
+        return;
+    };
+    let go = build_go(&programs().join("loggers.go"), lab.folder()).await;
+    let node = lab.node("a").start().await;
+    let _journal = Running::start(&mut on_own_host(&lab, 1, "/lib/systemd/systemd-journald"), &node);
+    let socket = lab.folder().join("run/systemd/journal/socket");
+    let journalctl = async |options: &str| printed(&lab, &format!("journalctl --quiet {options}")).await;
+    let now = async || printed(&lab, "date +@%s.%3N").await.trim().to_owned();
+    let has_logged = async |mark| patiently(mark, async || journalctl("").await.contains(mark)).await;
+
+    send(
+        &socket,
+        "SYSLOG_IDENTIFIER=db\nPRIORITY=4\nMESSAGE=ERROR is not my level #stated\n",
+    )
+    .await;
+    has_logged("#stated").await;
+    printed(
+        &lab,
+        &format!(
+            "systemd-cat -t shop-cart python3 {}",
+            programs().join("loggers.py").display()
+        ),
+    )
+    .await;
+    has_logged("#printed").await;
+    let begin = now().await;
+    printed(&lab, &format!("systemd-cat -t shop-pay {}", go.display())).await;
+    has_logged("#json-failed").await;
+    let period = format!("--since {begin} --until {}", now().await);
+    node.client().await.publish("logging", "app", "#direct").await;
+    let line = format!("{} pub --journal", find_built("bellwether").display());
+    let _shipper = Running::start(&mut on_own_host(&lab, 1, &line), &node);
+    let logs = async |options: &str| marks(&node.run(&format!("logs {options}")).await.stdout);
+    patiently("shipping", async || logs("--arrival").await.contains("json-failed")).await;
+
+    let failed = "basic-failed timed-failed plain-failed logfmt-failed json-failed";
+    for (options, written) in [
+        ("-p err", failed),
+        ("-g status=503", failed),
+        (
+            "-p warning -u db -u *-cart",
+            "stated basic-slow basic-failed timed-slow timed-failed",
+        ),
+        ("-g #printed -C 1", "timed-failed printed"),
+        ("-g # -n 1", "direct"),
+        ("-g # -n 1 --arrival", "json-failed"),
+        (&format!("{period} --arrival"), ""),
+    ] {
+        assert_eq!(
+            logs(options).await,
+            written.split_whitespace().map(str::to_owned).collect(),
+            "{options}"
+        );
+    }
+    for (ours, theirs) in [
+        (&*period, &*period),
+        ("-u shop-*", "-t shop-cart -t shop-pay"),
+        ("-u shop-cart -n 2", "-t shop-cart -n 2"),
+        ("-E (json|timed)-f", "-g '(json|timed)-f'"),
+    ] {
+        let [found, expected] = [logs(ours).await, marks(&journalctl(theirs).await)];
+        assert!(!expected.is_empty(), "{theirs}");
+        assert_eq!(found, expected, "{ours}");
+    }
+    for (form, words) in [
+        ("short", 3),
+        ("short-precise", 3),
+        ("short-iso-precise", 1),
+        ("short-full", 4),
+        ("short-unix", 1),
+    ] {
+        let line = journalctl(&format!("-t db -o {form}")).await;
+        let time = Vec::from_iter(line.split(' ').take(words)).join(" ");
+        let [since, until] = ["--since", "--until"].map(|end| node.command(&format!("logs -u db {end}")));
+        for (mut command, expected) in [(since, 1), (until, 0)] {
+            let found = Finished::of(command.arg(&time)).await;
+            assert_eq!((found.code, marks(&found.stdout).len()), (Some(0), expected), "{time}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cursor_that_is_damaged_or_ahead_does_not_stop_the_journal() {
+    let Some(lab) = lab_with_journal().await else { return };
+    let node = lab.node("a").start().await;
+    let _journal = Running::start(&mut on_own_host(&lab, 1, "/lib/systemd/systemd-journald"), &node);
+    send(
+        &lab.folder().join("run/systemd/journal/socket"),
+        "SYSLOG_IDENTIFIER=shop\nMESSAGE=booted\n",
+    )
+    .await;
+    printed(&lab, "journalctl --sync").await;
+    let of_2100 = format!("s={0:032};i=1;b={0:032};m=1;t={1:x};x=1", 9, 4_102_444_800_000_000_u64);
+    for (cursor, count) in [of_2100.as_bytes(), b"s=12", b"\0\0\0\xff\0"].into_iter().zip(1..) {
+        std::fs::write(lab.folder().join("given"), cursor).unwrap();
+        let line = format!(
+            "{} pub --journal --cursor-file given 2>said",
+            find_built("bellwether").display()
+        );
+        let shipper = Running::start(&mut on_own_host(&lab, 1, &line), &node);
+        received(&node, ["journal", "SYSLOG_IDENTIFIER", "MESSAGE"], count).await;
+        shipper.stop().await;
+        assert!(
+            printed(&lab, "cat said")
+                .await
+                .contains("from the beginning of this boot")
+        );
+    }
 }
