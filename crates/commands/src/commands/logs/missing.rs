@@ -132,11 +132,14 @@ impl Missing {
             let is_leading =
                 |span: &MissingSpan| span.first == 1 && dated(span).is_some_and(|known| known.after.is_none());
             spans.iter_mut().for_each(|span| *span = *dated(span).unwrap_or(span));
-            if let Some(span) = spans
-                .first()
-                .filter(|span| reason == Reason::NotKept && is_leading(span))
+            // Whole runs expire, too. Without a later line, the node may have no history at all.
+            let has_expired = |span: &MissingSpan| match &reason {
+                Reason::Gap(cause) => cause == "restarted" && span.before.is_some(),
+                other => *other == Reason::NotKept,
+            };
+            if let Some(span) = spans.first().filter(|span| has_expired(span) && is_leading(span))
+                && begun.insert(host.clone())
             {
-                begun.insert(host.clone());
                 lines.push(match span.before {
                     Some(time) => format!("-- logs of {host} begin at {}", show(time)),
                     None => format!("-- logs of {host} are no longer kept"),
@@ -262,6 +265,20 @@ mod tests {
             ["-- a, b", "-- d"]
         );
         assert!(said(&mut missing, &[live()]).is_empty() && missing.may_be_elsewhere());
+    }
+
+    #[test]
+    fn logs_begin_after_a_run_that_has_expired_as_a_whole() {
+        let gap = json!({"gap": {
+            "instance": "logging", "node": "c", "epoch": 1, "first": 1, "last": 9, "count": 9,
+            "cause": "restarted", "exact": false,
+        }});
+        let span = json!({"epoch": 1, "first": 1, "before": Timestamp::from_millis(10)});
+        let times = json!({"gap_times": {"c": {"missing": [span]}}});
+        assert_eq!(
+            said(&mut Missing::default(), &[gap, times]),
+            ["-- logs of c begin at 10"]
+        );
     }
 
     #[test]
