@@ -14,7 +14,7 @@ mod request;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bellwether_broker::{Delivery, EpochEnded, GapCause};
 use bellwether_message::planted::{Planted, is_planted};
@@ -71,11 +71,11 @@ impl Plan {
 
     /// The part of the plan for one writer.
     pub fn of(&mut self, node: &NodeId) -> WriterPlan<'_> {
-        self.coverage.nodes.entry(node.clone()).or_default();
+        static UNKNOWN: LazyLock<Standing> = LazyLock::new(Standing::default);
         WriterPlan {
             node: node.clone(),
             writer: self.writers.entry(node.clone()).or_default(),
-            standing: &self.coverage.nodes[node],
+            standing: self.coverage.nodes.get(node).unwrap_or(&UNKNOWN),
             request: &self.request,
             coverage: &self.coverage,
             gives_up: self.gives_up,

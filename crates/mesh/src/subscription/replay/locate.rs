@@ -92,7 +92,7 @@ impl Locator {
             of(nodes, &upstream.source.node).arriving = sighting(&upstream.source, seen, false, upstream.linked_at);
         }
         for past in mesh.past_epochs() {
-            let (last, is_whole) = (past.last[index], past.is_whole[index]);
+            let (last, is_whole) = past.last.into_iter().zip(past.is_whole).nth(index).unwrap_or_default();
             of(nodes, &past.source.node).past = sighting(&past.source, last, is_whole, past.ended_at);
         }
         let missed = mesh.absent_members();

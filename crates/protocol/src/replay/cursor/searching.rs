@@ -20,6 +20,9 @@ pub enum Searched<'a> {
     Copy(&'a dyn FeedStore),
 }
 
+/// The filter by which files skip messages, and the exact test of a message.
+type Conditions<'a> = (&'a Arc<Filter>, &'a dyn Fn(&Envelope) -> bool);
+
 /// The state of a search in one feed.
 #[derive(Debug)]
 pub(super) struct Searching {
@@ -100,7 +103,7 @@ impl ReplayCursor {
         &self,
         searched: Searched<'_>,
         count: usize,
-        (filter, matches): (&Arc<Filter>, &dyn Fn(&Envelope) -> bool),
+        (filter, matches): Conditions<'_>,
         is_awaited: &dyn Fn() -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let latest = RefCell::new(BTreeSet::new());
@@ -134,7 +137,7 @@ impl ReplayCursor {
         &self,
         (searched, limit): (Searched<'_>, Option<(Epoch, u64)>),
         mut count: usize,
-        (filter, matches): (&Arc<Filter>, &dyn Fn(&Envelope) -> bool),
+        (filter, matches): Conditions<'_>,
         is_awaited: &dyn Fn() -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let begin = (self.source.epoch, self.next);
