@@ -47,17 +47,28 @@ pub(super) fn in_line(line: &str) -> Option<Severity> {
     }
     let has_time = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit());
     let mut head = line.split_whitespace().take(if has_time { HEAD_WORDS } else { 1 });
-    head.find_map(
-        |word| match word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {
+    // structlog pads the word within its brackets.
+    let is_padded = |word: &str| {
+        line.split_once(word)
+            .is_some_and(|(_, rest)| rest.trim_start().starts_with(']'))
+    };
+    head.find_map(|word| {
+        match (word.strip_prefix('[')).and_then(|rest| rest.strip_suffix(']').or(is_padded(word).then_some(rest))) {
             Some(word) => of_word(word),
             None => {
                 let parts = word.split(['[', ']', ':', '.', '|']);
+                // Celery writes `ERROR/MainProcess]`.
+                let parts = parts.chain(
+                    word.split_once('/')
+                        .filter(|_| word.ends_with(']'))
+                        .map(|(level, _)| level),
+                );
                 parts
                     .filter(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_uppercase()))
                     .find_map(of_word)
             }
-        },
-    )
+        }
+    })
 }
 
 /// The level of a word that loggers use. Words of on-call services, such as `HIGH`, mean something else in a log.
