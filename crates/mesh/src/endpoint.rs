@@ -291,6 +291,7 @@ impl QuicEndpoints {
 
     /// Closes every connection with `code`, waits until the peers have been notified, and frees the port.
     pub(crate) async fn close(&self, code: VarInt, reason: &[u8]) {
+        note_closed(self.listen());
         let servers = std::mem::take(&mut *self.servers.lock());
         let clients = self.clients.lock().take_all();
         let carried = std::mem::take(&mut *self.carried.lock());
@@ -316,6 +317,21 @@ impl QuicEndpoints {
     fn socket(&self, address: SocketAddr) -> io::Result<MeshSocket> {
         Ok(MeshSocket::new(self.sockets.socket(address)?, self.failures.clone()))
     }
+}
+
+/// The last addresses on which nodes of this process have stopped listening. When full, the oldest is forgotten.
+static CLOSED: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+const MAX_CLOSED: usize = 64;
+
+fn note_closed(addresses: Vec<SocketAddr>) {
+    let mut closed = CLOSED.lock();
+    closed.splice(..0, addresses);
+    closed.truncate(MAX_CLOSED);
+}
+
+/// Whether a node of this process may still have an address: its stop does not wait long for connections to end.
+pub(crate) fn may_linger(address: SocketAddr) -> bool {
+    CLOSED.lock().contains(&address)
 }
 
 /// A handshake that this node has begun.

@@ -27,7 +27,7 @@ use crate::away::Absences;
 use crate::carrying::{self, Carrying};
 use crate::copies::{Copies, CopySettings};
 use crate::dial_limits::DialLimits;
-use crate::endpoint::QuicEndpoints;
+use crate::endpoint::{QuicEndpoints, may_linger};
 use crate::history::NodeHistory;
 use crate::host::SocketFactory;
 use crate::identity::{Identity, IdentityError};
@@ -42,6 +42,9 @@ use crate::unauthenticated::UnauthenticatedPeers;
 use crate::wakeup_schedule::WakeupSchedule;
 use crate::work_stream::WorkStream;
 use crate::zones::Zones;
+
+/// A closed connection keeps its port for three probe time-outs: 3 s if it was still in its handshake.
+const LINGERS_FOR: Duration = Duration::from_secs(5);
 
 /// Gossip that has named no new node for this many intervals is taken to have named all of them.
 const SETTLE_INTERVALS: u32 = 3;
@@ -303,7 +306,12 @@ async fn listen(
         Err(problem) => return Err(MeshError::NoAddress(problem)),
     };
     let is_seed_here = network.routes.iter().any(|route| route.to == current.listen);
-    let endpoints = match bind(current.listen) {
+    let (mut bound, began) = (bind(current.listen), Instant::now());
+    while matches!(bound, Err(MeshError::InUse { .. })) && may_linger(current.listen) && began.elapsed() < LINGERS_FOR {
+        tokio::time::sleep(LINGERS_FOR / 100).await;
+        bound = bind(current.listen);
+    }
+    let endpoints = match bound {
         // The seed is not this node, but another one on the same host.
         Err(MeshError::InUse { .. }) if is_seed_here && addresses.listen_choice == Some(Choice::TowardsSeeds) => {
             current = addresses.on_loopback();

@@ -106,6 +106,23 @@ async fn a_clean_shutdown_loses_nothing_and_removes_the_member() {
     }
 }
 
+/// The socket stands for connections of the stopped node that have not ended yet.
+#[tokio::test]
+async fn a_node_waits_for_the_port_that_its_process_has_just_given_up() {
+    let lab = Lab::default();
+    let node = lab.builder("a").start().await.unwrap();
+    let listen = node.listen_addr().unwrap();
+    node.shutdown().await;
+    until("the port is free", || std::net::UdpSocket::bind(listen).is_ok()).await;
+    let socket = std::net::UdpSocket::bind(listen).unwrap();
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        drop(socket);
+    });
+    let node = lab.builder("a").listen(listen).start().await.unwrap();
+    assert_eq!(node.listen_addr(), Some(listen));
+}
+
 #[tokio::test]
 async fn a_restarted_node_returns_with_a_higher_epoch() {
     let lab = Lab::default();
