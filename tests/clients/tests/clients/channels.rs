@@ -133,7 +133,11 @@ async fn a_mail_that_is_put_off_arrives_and_another_node_ends_its_thread() {
     a.terminate().await;
     b.ask("ack disk:a --resolution done").await;
     let end = patiently("the end arrives", async || seen(&lab, "In-Reply-To").pop()).await;
-    assert_eq!([&end["In-Reply-To"], &end["References"]], [&page["Message-ID"]; 2]);
+    assert_eq!(end["In-Reply-To"], page["Message-ID"]);
+    assert_eq!(
+        Vec::from_iter(end["References"].as_str().unwrap().split_whitespace()),
+        ["References", "Message-ID"].map(|header| page[header].as_str().unwrap().trim())
+    );
     assert_ne!(end["Message-ID"], page["Message-ID"]);
     assert_eq!(end["Subject"], subject.replace("CRITICAL", "OVER"));
     let tested = b.run("endpoints test team").await;

@@ -7,6 +7,7 @@ use bellwether_text::shortened;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
 use lettre::{Address, Message};
+use sha2::{Digest, Sha256};
 
 use super::{Rate, page};
 use crate::rules::endpoint::Channel;
@@ -55,8 +56,15 @@ pub(super) fn message(channel: &Channel, notices: &[Notice], id: u128, now: Time
     answered.sort();
     answered.dedup();
     if !answered.is_empty() {
-        mail = mail.in_reply_to(answered.join(" ")).references(answered.join(" "));
+        mail = mail.in_reply_to(answered.join(" "));
     }
+    // Both sides of a cut may open an incident. Their mails have this ancestor in common.
+    let digest = Sha256::digest(&notices.first()?.incident.id);
+    answered.insert(
+        0,
+        in_header(&format!("{:032x}", u128::from_be_bytes(*digest.first_chunk()?))),
+    );
+    mail = mail.references(answered.join(" "));
     Some(
         mail.body(page::text(notices, TEXT_BYTES, str::to_owned))
             .ok()?
