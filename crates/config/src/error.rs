@@ -280,7 +280,7 @@ pub enum ConfigError {
     )]
     SecretFileMode { file: PathBuf, mode: u32 },
     /// The secret file contains no secret.
-    #[error("the secret file {} has no secret in it; put one there with `bellwether secret new`", file.display())]
+    #[error("the secret file {} has no secret in it; put there what the service has given you, or for a mesh or webhook the output of `bellwether secret new`", file.display())]
     SecretFileEmpty { file: PathBuf },
     /// The secret file is too large.
     #[error("the secret file {} has more than {limit} bytes; is it the right file?", file.display())]

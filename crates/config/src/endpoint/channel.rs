@@ -96,7 +96,7 @@ impl Channel {
         let (kind, secrets) = (self.kind, endpoint.secrets.as_slice());
         let url = endpoint.url.as_ref().ok_or_else(|| {
             invalid(format!(
-                "this endpoint has no URL, which {kind} needs: give `url`, or a line with it in `secret_file`"
+                "this endpoint has no URL, which {kind} needs: give `url`, or a line with it in `secret_file`, with its scheme"
             ))
         });
         match kind {

@@ -204,7 +204,9 @@ impl Reason {
                 cause => &cause_text(cause),
             },
             Self::UnknownEnd => {
-                return format!("lines may be missing{when}: a run of the node has no stored end, as after a crash");
+                return format!(
+                    "lines may be missing{when}: no stored end was found for a run of the node, which may have crashed"
+                );
             }
             Self::NoAnswer => return format!("the node does not answer, and may have further lines{when}"),
             Self::UnknownTags => return "not searched: the node does not answer, and its tags are unknown".to_owned(),

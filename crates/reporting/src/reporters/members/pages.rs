@@ -66,10 +66,7 @@ impl SidePage {
             context[OBSERVED] = format!("{own}/{}", node.epoch()).into();
             who = format!("Node {own} is");
         }
-        let message = format!(
-            "{who} cut off from {}, unless those have all failed. Only subscribers on this side get an alert for each",
-            named(&missing)
-        );
+        let message = format!("{who} cut off from {}, unless those have all failed", named(&missing));
         node.keeper().happened(of_side(&key, message).context(context));
         self.raised.insert(key);
     }
