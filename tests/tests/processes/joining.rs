@@ -90,9 +90,13 @@ async fn a_node_that_cannot_join_reports_why() {
         assert!(warnings.len() == 1 && says_why(&warnings[0]), "{warnings:#?}");
 
         let mut client = node.client().await;
-        let ready = client.get("/readyz?verbose").await;
-        assert_eq!(ready.status, 503);
-        assert!(says_why(&ready.body), "{ready:?}");
+        // The log may have the reason a moment earlier.
+        eventually("readiness has the reason", async || {
+            let ready = client.get("/readyz?verbose").await;
+            assert_eq!(ready.status, 503);
+            says_why(&ready.body).then_some(())
+        })
+        .await;
         let members = node.run("members").await;
         members.expect(0, &[seed, reason]);
         assert_eq!(
