@@ -113,8 +113,8 @@ async fn a_node_waits_for_the_port_that_its_process_has_just_given_up() {
     let node = lab.builder("a").start().await.unwrap();
     let listen = node.listen_addr().unwrap();
     node.shutdown().await;
-    until("the port is free", || std::net::UdpSocket::bind(listen).is_ok()).await;
-    let socket = std::net::UdpSocket::bind(listen).unwrap();
+    until("the port is free", || UdpSocket::bind(listen).is_ok()).await;
+    let socket = UdpSocket::bind(listen).unwrap();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(1)).await;
         drop(socket);
