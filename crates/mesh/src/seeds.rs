@@ -73,22 +73,22 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
             shared.links.failure(address).map_or(Contact::Pending, Contact::Failed)
         }
     };
-    let mut status = Vec::new();
+    let (mut status, mut due_in_log) = (Vec::new(), Vec::new());
     for seed in &mut *seeds {
         let problem = seed.problem(contact, shared.advertise(), &shared.cluster, now);
         if let Some(problem) = &problem
             && is_alone
             && seed.is_due_in_log(problem, now)
         {
-            tracing::warn!(
-                seed = seed.name(),
-                reason = %problem.text,
-                "cannot join through a seed; will keep trying"
-            );
+            due_in_log.push((seed.name().to_owned(), problem.text.clone()));
         }
         status.push(SeedStatus::new(seed, problem));
     }
     *shared.seeds.lock() = status;
+    // Only now, so that whoever reads the line finds the reason in readiness, too.
+    for (seed, reason) in due_in_log {
+        tracing::warn!(seed, %reason, "cannot join through a seed; will keep trying");
+    }
     // After the table has been replaced: gossip with an address that only ended epochs had is dropped unless it is a
     // seed's.
     let addresses = seeds.iter().flat_map(Seed::addresses);
