@@ -112,8 +112,7 @@ impl Locator {
             return;
         }
         for found in find_copies(&mesh.shared, self.instance, None).await {
-            let runs =
-                |node: &NodeId| (coverage.nodes.get(node)).is_some_and(|of| of.member.and(of.arriving).is_some());
+            let runs = |node: &NodeId| (coverage.nodes.get(node)).is_some_and(|of| of.running().is_some());
             if let Some(writer) = NodeId::new(&found.holding.node).ok().filter(|node| !runs(node)) {
                 let (newest, _) = coverage.copies.entry(writer).or_insert((Epoch(0), found.holder));
                 *newest = Epoch(found.holding.last_epoch).max(*newest);

@@ -70,6 +70,11 @@ impl Standing {
         Some(self.absence.as_ref()?.fate)
     }
 
+    /// The feed that arrives from it, while it is a member.
+    pub fn running(&self) -> Option<Sighting> {
+        self.member.and(self.arriving)
+    }
+
     /// Its absence, unless it may still run.
     pub(super) fn ended(&self) -> Option<&Absence> {
         self.absence.as_ref().filter(|absence| absence.fate != Fate::Unreached)
@@ -77,7 +82,8 @@ impl Standing {
 
     /// Whether one of its epochs had surely ended before a time.
     pub fn was_over(&self, epoch: Epoch, time: Timestamp) -> bool {
-        (self.member.and(self.arriving)).is_some_and(|later| epoch < later.epoch && later.epoch < begun_at(time))
+        self.running()
+            .is_some_and(|later| epoch < later.epoch && later.epoch < begun_at(time))
             || self.fate().is_some_and(|fate| fate.has_ended_before(time))
     }
 }

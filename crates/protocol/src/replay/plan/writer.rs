@@ -122,7 +122,7 @@ impl WriterPlan<'_> {
 
     /// The epoch in which it can be asked; [`AFTER_ALL`] if only its configured copies can.
     pub(super) fn present(&self) -> Option<Epoch> {
-        let running = self.standing.member.and(self.standing.arriving).map(|feed| feed.epoch);
+        let running = self.standing.running().map(|feed| feed.epoch);
         running.or(self.coverage.copies.get(&self.node).map(|_| AFTER_ALL))
     }
 
