@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import time
 from contextlib import ExitStack
+from datetime import datetime, timezone
 from pathlib import Path
 
 import journal
@@ -31,10 +32,10 @@ USUAL = (
 )
 
 
-def line(number: int) -> str:
+def line(number: int, logged: float) -> str:
     text = random.choice(USUAL).format(number, random.randrange(1000))
     level, text = ("info", text) if number % RARITY else ("error", f"order {number} has failed: {RARE}")
-    record = {"time": "2026-12-23T03:00:00.123456+00:00", "level": level, "program": "shop", "message": text}
+    record = {"time": datetime.fromtimestamp(logged, timezone.utc).isoformat(), "level": level, "program": "shop", "message": text}
     return json.dumps(record, separators=(",", ":")) + "\n"
 
 
@@ -57,12 +58,14 @@ def start(stack: ExitStack, program: str, folder: Path) -> None:
     raise TimeoutError("the nodes do not join")
 
 
-def publish(program: str, folder: Path, numbers: range) -> None:
+def publish(program: str, folder: Path, numbers: range, late: float) -> None:
     """Gives each node a part of the lines, and appends all to the file for grep."""
     publishers = []
     for node in NODES:
         part = numbers[(node - 1) * len(numbers) // len(NODES) : node * len(numbers) // len(NODES)]
-        text = "".join(map(line, part))
+        # Writing the file takes about a tenth of the time of publishing it.
+        begin = time.time() + len(part) / RATE / 10 - late
+        text = "".join(line(number, begin + index / RATE) for index, number in enumerate(part))
         (folder / f"{node}.log").write_text(text)
         with open(folder / "all.log", "a") as file:
             file.write(text)
@@ -92,9 +95,9 @@ def on_five_nodes(options: argparse.Namespace) -> dict[str, float]:
     with tempfile.TemporaryDirectory(dir=".") as name, ExitStack() as stack:
         folder, tenth = Path(name).resolve(), options.lines // 10
         start(stack, options.program, folder)
-        publish(options.program, folder, range(tenth))
+        publish(options.program, folder, range(tenth), options.late)
         figures = measure({"last_100_of_a_tenth_ms": [*logs, "-n100"]}, 100, options.passes)
-        publish(options.program, folder, range(tenth, options.lines))
+        publish(options.program, folder, range(tenth, options.lines), options.late)
         figures |= measure({"last_100_ms": [*logs, "-n100"]}, 100, options.passes)
         searches = {
             "grep_ms": ["grep", "-F", RARE, f"{folder}/all.log"],
@@ -127,6 +130,7 @@ def main() -> None:
     parser.add_argument("--lines", type=int, default=1_000_000, help="on five nodes; 0 leaves that part out")
     parser.add_argument("--journal-lines", type=int, default=320_000, help="0 leaves the journal out")
     parser.add_argument("--growth", type=int, default=10, help="the rows `grown_…` have this many times the journal's lines; 1 leaves them out")
+    parser.add_argument("--late", type=float, default=0, metavar="SECONDS", help="the age of the lines on five nodes when they arrive")
     parser.add_argument("--passes", type=int, default=9)
     options = parser.parse_args()
     random.seed(1)

@@ -6,7 +6,7 @@ use bellwether_message::{Draft, Epoch, Instance, KeyRing, Timestamp, Topic};
 use bytes::{Bytes, BytesMut};
 
 use super::cursor::FILL_MESSAGES;
-use super::{AppendedQuery, Query, ReplayCursor, ReplayReader, ReplayRequest, ReplayStart, ReplayWriter};
+use super::{AppendedQuery, BlockSummary, Query, ReplayCursor, ReplayReader, ReplayRequest, ReplayStart, ReplayWriter};
 use crate::testing::{SECRET, keyring, source};
 
 const INSTANCE: Instance = Instance::Events;
@@ -223,16 +223,22 @@ fn an_earlier_epoch_is_answered_with_the_present_feed_and_a_later_one_not_at_all
 
 #[test]
 fn the_last_lines_by_their_own_time_are_found_behind_late_lines() {
-    let (broker, _) = broker(99);
-    let begin = 1_800_000_000;
-    for (arrival, logged) in (10..).zip([10, 11, 12, 13, 1, 2, 3]) {
-        SECOND.set(begin + arrival);
-        let line = format!("{} line", at(begin + logged));
-        broker
-            .publish(Instance::Logging, &Draft::new(Topic::new("a").unwrap(), "e").text(line))
-            .unwrap();
-    }
-    for (by_own_time, first) in [(false, 6), (true, 3)] {
+    for (times, by_own_time, first) in [
+        ([10, 11, 12, 13, 1, 2, 3], false, 6),
+        ([10, 11, 12, 13, 1, 2, 3], true, 3),
+        // All lines are older than the first arrival, as on a host whose shipper is new.
+        ([1, 2, 3, 4, 5, 6, 7], true, 6),
+        ([1, 2, 3, 9, 5, 6, 7], true, 4),
+    ] {
+        let (broker, _) = broker(99);
+        let (begin, mut block) = (1_800_000_000, BlockSummary::default());
+        for (arrival, logged) in (10..).zip(times) {
+            SECOND.set(begin + arrival);
+            let line = format!("{} line", at(begin + logged));
+            broker
+                .publish(Instance::Logging, &Draft::new(Topic::new("a").unwrap(), "e").text(line))
+                .unwrap();
+        }
         let mut request = request("*", ReplayStart::Time(0), u64::MAX);
         request.instance = Instance::Logging.index() as u8;
         request.query.0 = Some(Box::new(Query {
@@ -240,7 +246,13 @@ fn the_last_lines_by_their_own_time_are_found_behind_late_lines() {
             by_own_time,
             ..Query::default()
         }));
-        assert_eq!(answer(&broker, &request).start(), first);
+        assert_eq!(answer(&broker, &request).start(), first, "{times:?}");
+
+        let mut lines = Vec::new();
+        broker.read_feed(Instance::Logging, 1, times.len(), &mut lines);
+        lines.iter().for_each(|line| _ = block.add(line));
+        let is_skipped = [6, 9, 10].map(|second| block.was_under_way_at(at(begin + second).as_millis()));
+        assert_eq!(is_skipped, [false, times[0] == 1, false], "{times:?}");
     }
 }
 

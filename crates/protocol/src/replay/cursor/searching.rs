@@ -9,7 +9,7 @@ use bellwether_broker::{Broker, Delivery, FeedStore, Sieve};
 use bellwether_message::{Envelope, Epoch, Timestamp};
 
 use super::{FILL_MESSAGES, READ_MESSAGES, ReplayCursor};
-use crate::replay::{Filter, MAX_LAST, Query, ReplayStart};
+use crate::replay::{BlockSummary, Filter, MAX_LAST, Query, ReplayStart};
 
 /// Where the feeds lie that are searched.
 #[derive(Debug, Clone, Copy)]
@@ -20,8 +20,8 @@ pub enum Searched<'a> {
     Copy(&'a dyn FeedStore),
 }
 
-/// The filter by which files skip messages, and the exact test of a message.
-type Conditions<'a> = (&'a Arc<Filter>, &'a dyn Fn(&Envelope) -> bool);
+/// The sieve by which files skip messages, and the exact test of a message.
+type Conditions<'a> = (Arc<dyn Sieve>, &'a dyn Fn(&Envelope) -> bool);
 
 /// The state of a search in one feed.
 #[derive(Debug)]
@@ -39,6 +39,25 @@ impl Searching {
         let is_after = self.filter.is_after_period(message);
         let has_crossed = std::mem::replace(&mut self.is_after_period, is_after) != is_after;
         std::mem::take(&mut self.is_at_beginning) || has_crossed
+    }
+}
+
+/// Also rules out the blocks whose lines were all logged by a time, and arrived after it. They have no later line, nor the
+/// arrival that ends the search for one.
+#[derive(Debug)]
+struct WithoutLateBlocks {
+    filter: Arc<Filter>,
+    time: i64,
+}
+
+impl Sieve for WithoutLateBlocks {
+    fn find(&self, bytes: &[u8]) -> Option<usize> {
+        self.filter.find(bytes)
+    }
+
+    fn least_level(&self, summary: &[u8]) -> Option<u8> {
+        let is_late = BlockSummary::decode(summary).is_some_and(|block| block.was_under_way_at(self.time));
+        self.filter.least_level(summary).filter(|_| !is_late)
     }
 }
 
@@ -72,8 +91,13 @@ impl ReplayCursor {
             let matches =
                 |message: &Envelope| filter.matches(message) && cursor.matches(message) && message.timestamp() >= since;
             let place = match query.by_own_time {
-                true => cursor.find_latest_matches(searched, count as usize, (&filter, &matches), is_awaited)?,
-                false => cursor.find_last_matches((searched, None), count as usize, (&filter, &matches), is_awaited)?,
+                true => cursor.find_latest_matches(searched, count as usize, &filter, &matches, is_awaited)?,
+                false => cursor.find_last_matches(
+                    (searched, None),
+                    count as usize,
+                    (filter.clone(), &matches),
+                    is_awaited,
+                )?,
             };
             if let Some((epoch, seq)) = place {
                 cursor = open((epoch, ReplayStart::Seq(seq)))?.unwrap_or(cursor);
@@ -103,7 +127,8 @@ impl ReplayCursor {
         &self,
         searched: Searched<'_>,
         count: usize,
-        (filter, matches): Conditions<'_>,
+        filter: &Arc<Filter>,
+        matches: &dyn Fn(&Envelope) -> bool,
         is_awaited: &dyn Fn() -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let latest = RefCell::new(BTreeSet::new());
@@ -115,7 +140,7 @@ impl ReplayCursor {
             }
             is_match
         };
-        let Some(last) = self.find_last_matches((searched, None), count, (filter, &note), is_awaited)? else {
+        let Some(last) = self.find_last_matches((searched, None), count, (filter.clone(), &note), is_awaited)? else {
             return Ok(None);
         };
         // The last matches may have been shipped late. No line is later than its arrival, which ends the search for later lines.
@@ -126,18 +151,22 @@ impl ReplayCursor {
                 .first()
                 .is_none_or(|(time, _)| message.timestamp() <= *time)
         };
-        let end = self.find_last_matches((searched, Some(last)), 1, (filter, &is_too_early), is_awaited)?;
+        let sieve = Arc::new(WithoutLateBlocks {
+            filter: filter.clone(),
+            time: latest.borrow().first().map_or(i64::MIN, |(time, _)| time.as_millis()),
+        });
+        let end = self.find_last_matches((searched, Some(last)), 1, (sieve, &is_too_early), is_awaited)?;
         let places = latest.into_inner().into_iter().map(|(_, place)| place);
-        Ok(end.map(|end| places.filter(|place| *place >= end).fold(last, Ord::min)))
+        Ok(Some(places.filter(|place| Some(*place) >= end).fold(last, Ord::min)))
     }
 
     /// Searches back to the cursor, from the newest message or from the message before `limit`. Returns the place of the last
-    /// `count` matches; `None` if there are fewer. Files leave out most of the messages that `filter` rules out.
+    /// `count` matches; `None` if there are fewer. Files leave out most of the messages that `sieve` rules out.
     fn find_last_matches(
         &self,
         (searched, limit): (Searched<'_>, Option<(Epoch, u64)>),
         mut count: usize,
-        (filter, matches): Conditions<'_>,
+        (sieve, matches): Conditions<'_>,
         is_awaited: &dyn Fn() -> bool,
     ) -> io::Result<Option<(Epoch, u64)>> {
         let begin = (self.source.epoch, self.next);
@@ -175,7 +204,6 @@ impl ReplayCursor {
             return Ok(None);
         };
         let mut found = 0;
-        let sieve: Arc<dyn Sieve> = filter.clone();
         let place = store.find_last_within(begin..before, count, Some(&sieve), &mut |message| {
             let is_wanted = !is_awaited() || matches(message);
             found += usize::from(is_wanted);

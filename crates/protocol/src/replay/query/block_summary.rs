@@ -57,6 +57,11 @@ impl BlockSummary {
         rank(record.level)
     }
 
+    /// Whether all lines had been logged at a time, and none had arrived.
+    pub(crate) fn was_under_way_at(&self, time: i64) -> bool {
+        (self.own_times.1..self.arrivals.0).contains(&time)
+    }
+
     fn add_service(&mut self, name: &str, rank: u8) {
         let bytes = self.service_bytes + name.len() + 2;
         if let Some(highest) = self.services.get_mut(name) {
