@@ -23,7 +23,9 @@ from sites import processor_seconds
 OURS, PLAIN, EQUAL = "Bellwether", "plain NATS", "equal NATS"
 NETWORKS = {OURS: "127.0.1", PLAIN: "127.0.2", EQUAL: "127.0.3"}
 SERVERS = (1, 2, 3)
-WEB_MODES = ("http", "websocket")
+# Publishes over HTTP at one node, to a subscriber at another.
+ACROSS = [f"{kind}-to-{form}" for kind in ("single", "batch") for form in ("ndjson", "sse", "websocket")]
+WEB_MODES = ("http", "websocket", *ACROSS)
 Figures = dict[str, float]
 # The figures of each pass, by system.
 Passes = dict[str, list[Figures]]
@@ -71,6 +73,7 @@ ROWS = {
     "http-beside-flood": Row("http", "orders:new", is_flooded=True),
     "websocket": Row("websocket", "orders:new"),
     "websocket-beside-flood": Row("websocket", "orders:new", is_flooded=True),
+    **{mode: Row(mode, "orders:new", other=2) for mode in ACROSS},
 }
 
 
@@ -206,7 +209,7 @@ def cost_cells(row: Row, passes: Passes) -> list[str]:
     forms = {"cpu_us": ",.1f", "sleeps": ".3f" if row.mode == "stream" else ".2f", "cores": ".1f"}
     # Beside a flood, the costs would be the flood's.
     costs = ["" if row.is_flooded else medians(passes, key, form) for key, form in forms.items()]
-    return costs + ["" if row.mode == "stream" else medians(passes, key, ",.0f") for key in ("p50_us", "p99_us")]
+    return costs + ["" if row.mode in ("stream", *ACROSS) else medians(passes, key, ",.0f") for key in ("p50_us", "p99_us")]
 
 
 def print_row(*cells: str) -> None:

@@ -8,6 +8,8 @@
 //! - `request`: each client waits for its reply: from a stream, or from a further client at OTHER.
 //! - `pipeline`: one client appends to a stream, and is up to 2,000 appends ahead of the replies.
 //! - `http`, `websocket`: one client publishes on `events`, and waits for each answer.
+//! - `single-to-FORMAT`, `batch-to-FORMAT`: as `stream`, but the publisher sends requests of HTTP with one or 1,000 messages, and
+//!   one subscriber reads `ndjson`, `sse` or a `websocket`.
 
 mod nats;
 mod web;
@@ -22,11 +24,16 @@ use tokio::sync::Notify;
 use tokio::task::{JoinSet, LocalSet};
 
 use self::nats::Nats;
+use self::web::{Publisher, Subscriber};
 
 /// Time for subscriptions to reach the other servers.
 const SETTLE: Duration = Duration::from_millis(300);
 /// A publisher writes about this many bytes at once.
 const WRITTEN_BYTES: usize = 64 * 1024;
+/// Messages in a request of the modes `batch-to-…`.
+const BATCH: usize = 1_000;
+/// Most messages by which a publisher is ahead of its subscribers.
+const AHEAD: usize = 8_192;
 /// Unanswered appends of the mode `pipeline`.
 const PIPELINED: usize = 2_000;
 /// Time for the last replies of the mode `pipeline`.
@@ -59,7 +66,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     match (mode.as_str(), other) {
         ("stream", [_]) | ("flood", []) => {
             for other in other.iter().cycle().take(clients) {
-                tasks.spawn_local_on(count(Nats::connect(other, Some(subject)).await?, tally.clone()), &local);
+                let mut subscriber = Nats::connect(other, Some(subject)).await?;
+                tasks.spawn_local_on(
+                    count(async move || subscriber.receive(|_, _| ()).await, tally.clone()),
+                    &local,
+                );
             }
             let message = nats::message(subject, "", &payload);
             tasks.spawn_local_on(
@@ -87,12 +98,24 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             tasks.spawn_local_on(pipeline(client, message, duration, tally.clone()), &local);
         }
         ("http" | "websocket", []) => {
-            let (mut client, tally) = (
-                web::Web::connect(address, mode == "websocket", subject, &payload).await?,
-                tally.clone(),
-            );
+            let mut client = match mode.as_str() {
+                "http" => Publisher::over_http(address, subject, &payload, 1).await?,
+                _ => Publisher::over_websocket(address, subject, &payload).await?,
+            };
+            let tally = tally.clone();
             tasks.spawn_local_on(
                 async move { time_each(&tally, async || client.publish().await).await },
+                &local,
+            );
+        }
+        (_, [other]) if mode.contains("-to-") => {
+            let (kind, format) = mode.split_once("-to-").unwrap_or_default();
+            let together = if kind == "batch" { BATCH } else { 1 };
+            let mut subscriber = Subscriber::connect(other, format, subject).await?;
+            let mut publisher = Publisher::over_http(address, subject, &payload, together).await?;
+            tasks.spawn_local_on(count(async move || subscriber.receive().await, tally.clone()), &local);
+            tasks.spawn_local_on(
+                stay_ahead(async move || publisher.publish().await, together, AHEAD, tally.clone()),
                 &local,
             );
         }
@@ -119,11 +142,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-async fn count(mut subscriber: Nats, tally: Rc<Tally>) -> io::Result<()> {
+async fn count(mut receive: impl AsyncFnMut() -> io::Result<usize>, tally: Rc<Tally>) -> io::Result<()> {
     let own = tally.received.borrow().len();
     tally.received.borrow_mut().push(0);
     loop {
-        let messages = subscriber.receive(|_, _| ()).await?;
+        let messages = receive().await?;
         tally.received.borrow_mut()[own] += messages;
         tally.has_received.notify_one();
     }
@@ -131,13 +154,23 @@ async fn count(mut subscriber: Nats, tally: Rc<Tally>) -> io::Result<()> {
 
 async fn publish(mut publisher: Nats, message: String, tally: Rc<Tally>) -> io::Result<()> {
     let together = WRITTEN_BYTES / message.len() + 1;
-    let (batch, ahead) = (message.repeat(together), ((2 << 20) / message.len()).min(8_192));
+    let (batch, ahead) = (message.repeat(together), ((2 << 20) / message.len()).min(AHEAD));
+    stay_ahead(async || publisher.send(batch.as_bytes()).await, together, ahead, tally).await
+}
+
+/// Sends `together` messages at a time, while the slowest subscriber is at most `ahead` behind.
+async fn stay_ahead(
+    mut send: impl AsyncFnMut() -> io::Result<()>,
+    together: usize,
+    ahead: usize,
+    tally: Rc<Tally>,
+) -> io::Result<()> {
     let mut sent = 0;
     loop {
         while !tally.received.borrow().is_empty() && sent > tally.slowest() + ahead {
             tally.has_received.notified().await;
         }
-        publisher.send(batch.as_bytes()).await?;
+        send().await?;
         sent += together;
         // Subscribers read in turns with it.
         tokio::task::yield_now().await;
