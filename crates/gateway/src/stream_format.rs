@@ -148,6 +148,7 @@ impl StreamFormat {
         if out.len() == data {
             return out.truncate(start);
         }
+        escape_line_ends(out, data);
         if let Some(token) = token {
             add_cursor(out, data, |out| {
                 out.push(b'"');
@@ -156,6 +157,22 @@ impl StreamFormat {
             });
         }
         out.extend_from_slice(end);
+    }
+}
+
+/// Escapes, in the JSON from `start` on, the characters beyond ASCII at which some readers end a line. JSON has them only
+/// in strings, so its value stays the same.
+fn escape_line_ends(out: &mut Vec<u8>, start: usize) {
+    const ESCAPES: [(&str, &str); 3] = [("\u{85}", r"\u0085"), ("\u{2028}", r"\u2028"), ("\u{2029}", r"\u2029")];
+
+    let beyond_ascii = out.get(start..).filter(|json| !json.is_ascii());
+    let json = beyond_ascii.and_then(|json| str::from_utf8(json).ok());
+    if let Some(json) = json.filter(|json| ESCAPES.iter().any(|(raw, _)| json.contains(raw))) {
+        let escaped = ESCAPES
+            .iter()
+            .fold(json.to_owned(), |json, (raw, escape)| json.replace(raw, escape));
+        out.truncate(start);
+        out.extend_from_slice(escaped.as_bytes());
     }
 }
 
@@ -187,5 +204,30 @@ fn serialize(value: &impl Serialize, out: &mut Vec<u8>) {
     if let Err(err) = serde_json::to_writer(&mut *out, value) {
         tracing::debug!(%err, "cannot serialize a delivery; it is missing in a client's stream");
         out.truncate(start);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn no_format_has_a_line_end_of_unicode_within_an_item() {
+        let value = json!({"k\u{2029}": "é\\\u{2028}–\u{85}"});
+        let cloud_events = StreamFormat::CloudEvents {
+            node: NodeId::new("a").unwrap(),
+            epoch: Epoch(1),
+        };
+        for format in [StreamFormat::Ndjson, StreamFormat::Sse, cloud_events] {
+            let mut out = b"earlier\n".to_vec();
+            format.item("message", &value, &mut out);
+            let out = String::from_utf8(out).unwrap();
+            let (before, json) = out.split_at(out.find('{').unwrap());
+            assert!(before.starts_with("earlier\n"));
+            assert_eq!(json.trim_end(), r#"{"k\u2029":"é\\\u2028–\u0085"}"#);
+            assert_eq!(serde_json::from_str::<Value>(json).unwrap(), value);
+        }
     }
 }
