@@ -31,7 +31,10 @@ pub enum ForgetError {
         node: NodeId,
     },
     /// The member runs, and may have data that no other node has.
-    #[error("`{node}` is running: run `bellwether leave --forget` there, which passes on what it keeps")]
+    #[error(
+        "`{node}` is running, or was a few seconds ago. If it has just been switched off or locked out, try again in ten \
+         seconds. To retire a running node, run `bellwether leave --forget` there, which passes on its data"
+    )]
     Runs {
         /// The member.
         node: NodeId,
