@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::alerts::Paging;
+use bellwether::alerts::{Paging, Verdict};
 use bellwether::catalogue::Reason as Violation;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_message::views::Selector;
 use bellwether_outside::Notification;
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use crate::body::{parse_json, read_within};
 use crate::request::{Call, InPath, path_parameters};
 use crate::response::json;
 use crate::routes::list_routes;
-use crate::services::hide_output;
+use crate::services::{hide_output, items};
 
 /// The topic of acknowledgements.
 const ACKNOWLEDGEMENTS: &str = "acknowledgements";
@@ -31,6 +32,7 @@ const ACKNOWLEDGEMENTS: &str = "acknowledgements";
 list_routes! {
     /// The alerts of the mesh, most severe first
     /// ?state 'open'|'acknowledged'|'cleared'|'all' - default: open
+    /// ?hosts text (web-7) - only the alerts about these hosts, separated by commas
     /// 200 Alert[] - the alerts in this state; `silenced` has the id of a silence for each silenced node
     /// Alert = {alert_id key severity title source node reporter: text, context: object, raised_at last_seen: time,
     ///   nodes: {node title: text, recovered: boolean, context: object}[],
@@ -59,6 +61,7 @@ list_routes! {
 pub(crate) struct AlertsQuery {
     #[serde(default)]
     state: StateFilter,
+    hosts: Option<String>,
 }
 
 /// The filter by state.
@@ -99,12 +102,20 @@ impl StateFilter {
 /// Lists the alerts in one state, or all that the node remembers.
 pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Result<Response, Refusal> {
     client.may_look()?;
-    let rows = rows(
-        &api.node.alerts(),
-        query.state.select(&api.node.alerts()),
-        client.caller(),
-    )
-    .into_iter();
+    let (alerts, mut wanted) = (api.node.alerts(), Selector::default());
+    wanted.hosts = items("hosts", query.hosts.as_deref(), "web-1,web-2")?;
+    let mut views = query.state.select(&alerts);
+    if !wanted.is_empty() {
+        // As a route for these hosts does, which also takes the loss of several hosts.
+        let paging = alerts.paging();
+        views.retain(|alert| {
+            alert
+                .nodes
+                .iter()
+                .any(|node| paging.verdict(alert, node, &wanted) != Verdict::NotRouted)
+        });
+    }
+    let rows = rows(&alerts, views, client.caller()).into_iter();
     Ok(json(&Vec::from_iter(rows.map(|row| row.with_notifications(&api)))))
 }
 

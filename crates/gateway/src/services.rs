@@ -32,6 +32,7 @@ list_routes! {
     /// Asks all nodes, and takes less than a second.
     /// ?names text (web,db) - only these services, separated by commas
     /// ?tags text (role=web) - only hosts with all of these tags, separated by commas
+    /// ?hosts text (web-7) - only these hosts, separated by commas
     /// ?brief boolean - count the healthy hosts, and do not list them
     /// 200 {services: Service[], missing: text[], withheld? joining?: boolean} - the services by name, the nodes that have
     ///   not answered, whether services that the client may not see were left out, and whether this node has yet to join
@@ -69,6 +70,7 @@ list_routes! {
 pub(crate) struct ServicesQuery {
     names: Option<String>,
     tags: Option<String>,
+    hosts: Option<String>,
     brief: Option<String>,
 }
 
@@ -127,12 +129,14 @@ async fn list(Call { api, client, query }: Call<ServicesQuery>) -> Result<Respon
         wanted_tags(query.tags.as_deref())?,
         query_flag("brief", query.brief.as_deref())?,
     );
+    let hosts = items("hosts", query.hosts.as_deref(), "web-1,web-2")?;
     let has_withheld = AtomicBool::new(false);
     let select = |host: &mut ServiceHost| {
         if !client.may_receive(Instance::Health, &host.topic) {
             host.details.clear();
         }
-        let (is_wanted, is_seen) = (has_all(&host.tags, &tags), may_see(client.caller(), host));
+        let is_wanted = has_all(&host.tags, &tags) && (hosts.is_empty() || hosts.contains(&host.node));
+        let is_seen = may_see(client.caller(), host);
         has_withheld.fetch_or(is_wanted && !is_seen, Ordering::Relaxed);
         is_wanted && is_seen
     };
@@ -192,7 +196,7 @@ async fn run_checks(Call { api, client, query }: Call<ChecksQuery>) -> Result<Re
 }
 
 /// The items of a parameter with commas. An empty variable in a script must not select everything.
-fn items(name: &str, text: Option<&str>, example: &str) -> Result<Vec<String>, Refusal> {
+pub(crate) fn items(name: &str, text: Option<&str>, example: &str) -> Result<Vec<String>, Refusal> {
     let items = text.into_iter().flat_map(|text| text.split(','));
     let items: Vec<String> = items.map(|item| item.trim().to_owned()).collect();
     if items.len() > MAX_ITEMS || items.iter().any(String::is_empty) {

@@ -396,7 +396,7 @@ async fn late_lines_have_their_own_time_and_a_search_in_vain_gets_a_hint() {
     expect_lines_as_written(&a, &b).await;
     a.run("logs -g cause|effect").await.expect(0, &["use -E"]);
     a.run("logs -E (").await.expect(2, &["unclosed group"]);
-    for line in ["tail --origin bb", "logs -f -n 0 --host bb"] {
+    for line in ["tail --origin bb", "tail --host bb", "logs -f -n 0 --host bb"] {
         let mut following = spawn(&mut a.command(line));
         let mut said = BufReader::new(following.stderr.take().unwrap()).lines();
         let hint = soon("the hint", said.next_line()).await.unwrap().unwrap();

@@ -99,6 +99,21 @@ async fn a_service_that_fails_on_two_hosts_pages_once_and_is_known_after_a_crash
         (1, &json!({"role": "web"}))
     );
     prints(&a, "services", 1, "1 healthy, 1 unhealthy, 1 silent").await;
+    prints(&a, "services --host a", 0, "1 healthy").await;
+    prints(&a, "services shop --host a,c", 1, "silent").await;
+    a.run("services --host x")
+        .await
+        .expect(1, &["no host named x has a service"]);
+    for period in ["", " --since 1h"] {
+        for (host, is_listed) in [("a", false), ("b", true), ("x,c", true)] {
+            let listed = a.run(&format!("alerts --host {host}{period}")).await;
+            assert_eq!(
+                (listed.code, listed.stdout.contains("shop")),
+                (Some(0), is_listed),
+                "{listed:?}"
+            );
+        }
+    }
     prints(&a, "services shop --tag role=db", 0, "role=db").await;
     a.run("services nothing")
         .await
@@ -106,6 +121,8 @@ async fn a_service_that_fails_on_two_hosts_pages_once_and_is_known_after_a_crash
     a.run("services --tag role=wep")
         .await
         .expect(1, &["no host with role=wep has a service"]);
+    let named = a.ask("members --host b").await;
+    assert_eq!((named.as_array().unwrap().len(), &named[0]["node"]), (1, &json!("b")));
     let members = a.ask("members --tag role=web").await;
     assert_eq!(
         (members.as_array().unwrap().len(), &members[1]["tags"]["role"]),
@@ -122,6 +139,7 @@ async fn a_service_that_fails_on_two_hosts_pages_once_and_is_known_after_a_crash
     assert!(calls("trigger").iter().all(|call| call["dedup_key"] == incident));
     let told = "pager: trigger sent for service_health_failure:shop on b";
     prints(&c, "alerts --since 1h", 0, told).await;
+    prints(&c, "alerts --since 1h --host b", 0, told).await;
     patiently("the end is shown as told", async || {
         c.run("alerts --all").await.stdout.contains("pager: resolve sent at")
     })

@@ -10,9 +10,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::arguments::values::bounded;
-use crate::ask::{Method, NodeOptions, print_table};
+use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::commands::subscribe::Subscribe;
-use crate::commands::subscribe::filter::Filter;
+use crate::commands::subscribe::filter::{AlertsAbout, Filter};
 use crate::commands::tail::all_topics;
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
@@ -46,6 +46,9 @@ pub(crate) struct Alerts {
     /// Include acknowledged alerts, and those that were cleared in the last hour
     #[arg(long)]
     all: bool,
+    /// Only alerts about this host; repeatable
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<String>,
     #[command(flatten)]
     period: Period,
     #[command(flatten)]
@@ -57,8 +60,7 @@ impl Alerts {
         if self.period.since.is_some() || self.period.until.is_some() {
             return self.history()?.run();
         }
-        let path = if self.all { "/v1/alerts?state=all" } else { "/v1/alerts" };
-        let alerts = self.node.ask(Method::Get, path, "")?;
+        let alerts = self.ask(self.all.then_some("all"))?;
         alerts.print(|| {
             let mut rows: Vec<Value> = alerts.parse()?;
             rows.iter_mut().for_each(show_all_nodes);
@@ -75,9 +77,19 @@ impl Alerts {
         })
     }
 
+    fn ask(&self, state: Option<&str>) -> Result<Answer, Failure> {
+        let mut query = Path::new("/v1/alerts").query();
+        query.add_given("state", state);
+        query.add_given(
+            "hosts",
+            (!self.hosts.is_empty()).then(|| self.hosts.join(",")).as_deref(),
+        );
+        self.node.ask(Method::Get, &query, "")
+    }
+
     /// An empty list must not look as if all were well.
     fn note_acknowledged(&self) -> Result<(), Failure> {
-        let acknowledged = self.node.ask(Method::Get, "/v1/alerts?state=acknowledged", "")?;
+        let acknowledged = self.ask(Some("acknowledged"))?;
         let count = acknowledged.parse::<Vec<Value>>()?.len();
         if count > 0 {
             print_stderr(format_args!(
@@ -99,6 +111,7 @@ impl Alerts {
             scope: SubscriptionScope::Mesh,
             filter: Filter {
                 events: EVENTS.map(str::to_owned).into(),
+                alerts_about: (!self.hosts.is_empty()).then(|| AlertsAbout::new(self.hosts)),
                 ..Filter::default()
             },
             terse: true,

@@ -51,6 +51,9 @@ pub(crate) struct Members {
     /// In JSON and in a pipe, also list the members that have stopped or have long been down, as a terminal does
     #[arg(long)]
     with_absent: bool,
+    /// Only this host; repeatable
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
+    names: Vec<String>,
     #[command(flatten)]
     tags: TagOptions,
     #[command(flatten)]
@@ -78,6 +81,7 @@ impl Members {
             if self.node.format() == Format::Json {
                 let is_unchanged = !self.with_absent
                     && !roster.lives.all.iter().any(|life| life.carries)
+                    && self.names.is_empty()
                     && self.tags.parameter().is_none()
                     && hosts.hosts.values().all(|host| host.tags.is_empty());
                 self.add_tags(&mut rows, &hosts, |tags| (!tags.is_empty()).then(|| json!(tags)));
@@ -88,7 +92,10 @@ impl Members {
                 };
             }
             let own = rows.iter().find(|row| row["state"] == "self");
-            let zone = own.and_then(|own| own.get("zone")).filter(|_| !self.all).cloned();
+            let zone = own
+                .and_then(|own| own.get("zone"))
+                .filter(|_| !self.all && self.names.is_empty())
+                .cloned();
             rows.retain(|row| {
                 zone.as_ref()
                     .zip(row.get("zone"))
@@ -160,14 +167,15 @@ impl Members {
         }
     }
 
-    /// Gives the rows their tags, and keeps those that `--tag` selects.
+    /// Gives the rows their tags, and keeps those that `--host` and `--tag` select.
     fn add_tags(&self, rows: &mut Vec<Value>, list: &HostList, shown: impl Fn(&Tags) -> Option<Value>) {
         rows.retain_mut(|row| {
             let host = list.hosts.iter().find(|(node, _)| row["node"] == node.as_str());
             if let Some(tags) = host.and_then(|(_, host)| shown(&host.tags)) {
                 row["tags"] = tags;
             }
-            host.is_some() || self.tags.parameter().is_none()
+            let is_named = self.names.is_empty() || self.names.iter().any(|name| row["node"] == *name);
+            is_named && (host.is_some() || self.tags.parameter().is_none())
         });
     }
 }

@@ -41,11 +41,11 @@ pub(crate) struct Services {
     /// Remove the named services until they report again, which ends their alerts
     #[arg(long, requires = "names", conflicts_with_all = ["watch", "tags"])]
     forget: bool,
-    /// With --forget: only on this host
-    #[arg(long, value_name = "HOST", requires = "forget")]
-    on: Option<String>,
+    /// Only on this host; repeatable
+    #[arg(long = "host", visible_alias = "on", value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<String>,
     /// Have the node run its configured checks once, or the named checks, and print their results
-    #[arg(long, conflicts_with_all = ["watch", "tags", "forget"])]
+    #[arg(long, conflicts_with_all = ["watch", "tags", "hosts", "forget"])]
     run_checks: bool,
     #[command(flatten)]
     node: NodeOptions,
@@ -102,10 +102,15 @@ impl Services {
         (!self.names.is_empty()).then(|| self.names.join(","))
     }
 
+    fn hosts_parameter(&self) -> Option<String> {
+        (!self.hosts.is_empty()).then(|| self.hosts.join(","))
+    }
+
     fn path(&self) -> String {
         let mut query = Path::new("/v1/services").query();
         query.add_given("names", self.names_parameter().as_deref());
         query.add_given("tags", self.tags.parameter().as_deref());
+        query.add_given("hosts", self.hosts_parameter().as_deref());
         let is_brief = self.names.is_empty() && self.node.format() == Format::Text;
         query.add_given("brief", is_brief.then_some("true"));
         (*query).to_owned()
@@ -133,7 +138,7 @@ impl Services {
         Ok(())
     }
 
-    /// Fails if a service fails on some host, a named service works on no host, the tags select nothing, or the list
+    /// Fails if a service fails on some host, a named service works on no host, hosts or tags select nothing, or the list
     /// lacks what the client may not see.
     fn verdict(&self, list: &ServiceList) -> Result<(), Failure> {
         let works = |name: &&String| {
@@ -146,9 +151,10 @@ impl Services {
         let unknown = self.names.iter().filter(|name| !works(name));
         let mut problems = failures(&list.services);
         let tagged = self.tags.parameter().map(|tags| format!(" with {tags}"));
-        let with = tagged.as_deref().unwrap_or_default();
+        let named = self.hosts_parameter().map(|hosts| format!(" named {hosts}"));
+        let with = String::from_iter(named.into_iter().chain(tagged));
         problems.extend(unknown.map(|name| format!("{name} is not known to work on any host{with}")));
-        if tagged.is_some() && self.names.is_empty() && list.services.is_empty() {
+        if !with.is_empty() && self.names.is_empty() && list.services.is_empty() {
             problems.push(format!("no host{with} has a service"));
         }
         problems.extend(list.has_withheld.then(|| WITHHELD.to_owned()));
@@ -187,9 +193,15 @@ impl Services {
     }
 
     async fn forget(&self, client: &Client) -> Result<(), Failure> {
-        for name in &self.names {
+        let everywhere = self.hosts.is_empty().then_some(None);
+        let hosts = Vec::from_iter(self.hosts.iter().map(|host| Some(host.as_str())).chain(everywhere));
+        for (name, host) in self
+            .names
+            .iter()
+            .flat_map(|name| hosts.iter().map(move |host| (name, *host)))
+        {
             let mut query = Path::new("/v1/services").segment(name).query();
-            query.add_given("node", self.on.as_deref());
+            query.add_given("node", host);
             let answer = self.node.send(client, Method::Delete, &query, "").await?;
             let Forgotten { forgotten, missing } = answer.parse()?;
             answer.print_as(printable(&format!("{name} is forgotten on {}", forgotten.join(", "))))?;

@@ -34,9 +34,9 @@ pub(crate) struct Tail {
     /// Show only messages with this event tag; repeatable
     #[arg(long = "event", value_name = "TAG", value_parser = event)]
     events: Vec<String>,
-    /// Show only messages that originated on this node or were published by it, and without --last only its gaps;
+    /// Show only messages that originated on this host or were published by it, and without --last only its gaps;
     /// repeatable
-    #[arg(long = "origin", value_name = "NODE")]
+    #[arg(long = "host", visible_alias = "origin", value_name = "HOST", value_delimiter = ',')]
     origins: Vec<NodeId>,
     /// Show only messages with this text in their topic, event or payload; case-sensitive if it contains a capital
     /// letter

@@ -1,8 +1,14 @@
 //! Selects the messages to print. Pure.
 
+use std::collections::BTreeSet;
+
+use bellwether::catalogue::alert::Alert;
 use bellwether::subscriptions::{Filter as Conditions, Query};
 use bellwether_client::Subscribed;
+use bellwether_lock::Mutex;
+use bellwether_message::views::Selector;
 use bellwether_message::{NodeId, Severity};
+use serde_json::Value;
 
 use crate::message_line::Message;
 
@@ -15,6 +21,49 @@ pub(crate) struct Filter {
     pub(crate) conditions: Option<Conditions>,
     /// The message is not one of the mesh's own, whose topics begin with `$`.
     pub(crate) without_reserved: bool,
+    /// Checked only together with `events`.
+    pub(crate) alerts_about: Option<AlertsAbout>,
+}
+
+/// Selects the alerts about some hosts, and the messages that follow them: acknowledgements, notices and ends.
+#[derive(Debug)]
+pub(crate) struct AlertsAbout {
+    hosts: Selector,
+    /// The ids and keys of the alerts that were selected, of a period that has an end.
+    selected: Mutex<BTreeSet<String>>,
+}
+
+impl AlertsAbout {
+    pub(crate) fn new(hosts: Vec<String>) -> Self {
+        Self {
+            hosts: hosts.into_iter().fold(Selector::default(), Selector::host),
+            selected: Mutex::default(),
+        }
+    }
+
+    fn selects(&self, message: &Message<'_>) -> bool {
+        let payload = message.payload.and_then(|json| serde_json::from_str(json.get()).ok());
+        let (payload, mut selected): (Value, _) = (payload.unwrap_or_default(), self.selected.lock());
+        let Some(alert) = Alert::read_on(&message.topic, &message.event, &payload, &message.reporting_node) else {
+            let mut names = ["alert_id", "alert_key"]
+                .into_iter()
+                .filter_map(|field| payload[field].as_str());
+            return names.any(|name| selected.contains(name));
+        };
+        // Alerts about the loss of several hosts list them.
+        let lists = ["nodes", "missing"]
+            .into_iter()
+            .filter_map(|field| alert.context.get(field)?.as_array());
+        let mut hosts = lists
+            .flatten()
+            .filter_map(Value::as_str)
+            .chain([alert.affected_node.as_str()]);
+        if !hosts.any(|host| self.hosts.matches_host(Some(host))) {
+            return alert.ends.iter().any(|key| selected.contains(key));
+        }
+        selected.extend(alert.alert_id.into_iter().chain([alert.key]));
+        true
+    }
 }
 
 impl Filter {
@@ -63,6 +112,7 @@ impl Filter {
             |conditions: &Conditions| conditions.accepts(&message.candidate(&message.text().unwrap_or_default()));
         (self.events.is_empty() || self.events.iter().any(|event| *event == message.event))
             && self.conditions.as_ref().is_none_or(is_accepted)
+            && self.alerts_about.as_ref().is_none_or(|about| about.selects(message))
     }
 }
 
