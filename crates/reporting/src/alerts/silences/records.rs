@@ -1,4 +1,6 @@
 //! Keeps the silences, and the profiles of the hosts that they select, on disk and the same on all nodes.
+//!
+//! Other rules for the whole mesh, such as blocked names, are in the same register under keys of their own.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,6 +26,8 @@ use crate::rules::paging::Profile;
 const STORED_WITHIN: Duration = Duration::from_secs(1);
 /// Gives a node changed records. It answers whether it has stored them; earlier releases refuse the question.
 const KEEP: Subject<Vec<Record>, bool> = Subject::new("silences", Lane::Urgent).within(Duration::from_secs(2));
+/// Like [`KEEP`], for the records of other rules. Release 0.5.0 passes these on without obeying them, and refuses the question.
+const ENFORCE: Subject<Vec<Record>, bool> = Subject::new("rules", Lane::Urgent).within(Duration::from_secs(2));
 /// Shortest time between two writes that no client waits for, such as those of the profiles of a fleet that starts.
 const PAUSE: Duration = Duration::from_secs(2);
 /// First parts of the keys.
@@ -48,10 +52,10 @@ pub(crate) struct Known {
 
 /// The nodes that have not stored some records.
 #[derive(Debug, Default)]
-pub(super) struct Unconfirmed {
+pub(crate) struct Unconfirmed {
     /// Nodes of earlier releases.
-    pub(super) earlier: Vec<NodeId>,
-    missing: Vec<NodeId>,
+    pub(crate) earlier: Vec<NodeId>,
+    pub(crate) missing: Vec<NodeId>,
 }
 
 impl Records {
@@ -90,13 +94,16 @@ impl Records {
 
     /// Answers other nodes from now on. The future shares and stores the records, and never ends.
     pub(super) fn serve(&self, node: &Context) -> impl Future<Output = ()> + use<> {
-        let (this, answering, mesh) = (self.clone(), self.clone(), node.mesh().cloned());
+        let (this, mesh) = (self.clone(), node.mesh().cloned());
         if let Some(mesh) = &mesh {
-            mesh.answer(&KEEP, move |records| {
-                let this = answering.clone();
-                this.change(|known| known.learn(records));
-                async move { Some(this.store().await) }
-            });
+            for subject in [&KEEP, &ENFORCE] {
+                let answering = self.clone();
+                mesh.answer(subject, move |records| {
+                    let this = answering.clone();
+                    this.change(|known| known.learn(records));
+                    async move { Some(this.store().await) }
+                });
+            }
         }
         async move {
             tokio::select! {
@@ -118,8 +125,26 @@ impl Records {
         changed
     }
 
+    /// Sets or removes the value of a key. Returns its record even if nothing has changed, so that a repeated request reaches
+    /// the nodes that have missed the first. `None` if the key has never had a value.
+    pub(crate) fn put(&self, key: &str, value: Option<Value>, node: &Context) -> Option<Record> {
+        self.change(|known| {
+            known.set(key, value, node);
+            known.register.record(key).cloned()
+        })
+    }
+
+    /// Has all nodes store the record of a rule. This node is among the missing nodes if its own disk fails.
+    pub(crate) async fn enforce(&self, record: Record, node: &Context) -> Unconfirmed {
+        let (is_stored, mut unconfirmed) = tokio::join!(self.store(), ask_all(node, &ENFORCE, vec![record]));
+        unconfirmed.missing.extend((!is_stored).then(|| node.id().clone()));
+        unconfirmed.missing.sort();
+        unconfirmed.earlier.sort();
+        unconfirmed
+    }
+
     /// Sends changed records to the other nodes, without waiting for them.
-    pub(super) fn publish(&self, changed: Vec<Record>, node: &Context) {
+    pub(crate) fn publish(&self, changed: Vec<Record>, node: &Context) {
         if let Some(mesh) = node.mesh().filter(|_| !changed.is_empty()) {
             let mut parts = mesh.parts();
             parts.add(Known::LIST, changed);
@@ -170,9 +195,13 @@ impl Records {
 }
 
 pub(super) async fn send_to_all(node: &Context, records: Vec<Record>) -> Unconfirmed {
+    ask_all(node, &KEEP, records).await
+}
+
+async fn ask_all(node: &Context, subject: &Subject<Vec<Record>, bool>, records: Vec<Record>) -> Unconfirmed {
     let mut unconfirmed = Unconfirmed::default();
     let Some(mesh) = node.mesh() else { return unconfirmed };
-    let (answers, failures) = mesh.ask_all(&KEEP, mesh.others(), &records).all().await;
+    let (answers, failures) = mesh.ask_all(subject, mesh.others(), &records).all().await;
     unconfirmed.missing.extend(
         answers
             .into_iter()
