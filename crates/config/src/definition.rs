@@ -260,6 +260,8 @@ pub struct TableLayer {
     values: BTreeMap<&'static str, Value>,
     /// For the integration: the routes and recipients of endpoints, by name. `Layer` and `EndpointLayer` cannot get further fields.
     pub(crate) of_endpoints: BTreeMap<String, BTreeMap<String, Value>>,
+    /// For the integration: the labels that thresholds select, by id. `ThresholdLayer` cannot get further fields.
+    pub(crate) threshold_labels: BTreeMap<String, BTreeMap<String, String>>,
     /// For the integration: the tables in `resources`, by name.
     pub(crate) resources: BTreeMap<String, ResourceLayer>,
 }

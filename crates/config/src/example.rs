@@ -61,6 +61,9 @@ const THRESHOLDS: &str = "\
 # table, at most 256. They can only be set in this file, not by variables. Default: none.
 #[[thresholds]]
 
+# Only series with all of these labels, such as { queue = \"mail\" }. Default: all series.
+#labels = {}
+
 ";
 
 const ENDPOINTS: &str = "\

@@ -22,7 +22,7 @@ use super::integration::store_monitoring::{STORE, STORES};
 use super::integration::{INTEGRATION, is_table};
 use super::layer::{Layer, NODE};
 use super::limits::LIMITS;
-use super::thresholds::THRESHOLD;
+use super::thresholds::{THRESHOLD, ThresholdLayer};
 
 /// Largest configuration file, in bytes. One with all principals and thresholds that a node accepts has some 300 KB.
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -66,7 +66,7 @@ impl Layer {
         match entry.key {
             "access" => self.take_access(source, &entry)?,
             "endpoints" => self.endpoints = Some(self.take_endpoints(source, &entry)?),
-            "thresholds" => self.thresholds = Some(self.take_tables(source, &entry, THRESHOLD)?),
+            "thresholds" => self.thresholds = Some(self.take_thresholds(source, &entry)?),
             "instances" => return self.take_instances(source, &entry),
             "resources" => return self.take_resources(source, &entry),
             "tags" => return self.take_tags(source, &entry),
@@ -107,6 +107,8 @@ impl Layer {
         let of_table: Vec<_> = of_table.collect();
         let further_keys: &[&str] = if table.path.starts_with("endpoints[") {
             [ROUTE_KEYS, CHANNEL_KEYS].as_flattened()
+        } else if table.path.starts_with("thresholds[") {
+            &["labels"]
         } else {
             &[]
         };
@@ -268,15 +270,19 @@ impl Layer {
         })
     }
 
-    /// Parses a list of tables with the keys of `definitions`.
-    fn take_tables<L: Given + Default, T>(
-        &mut self,
-        source: &Source<'_>,
-        list: &Entry<'_>,
-        definitions: &'static [Definition<T>],
-    ) -> Result<Vec<L>, ConfigError> {
-        self.take_list(source, list, &tables(&list.path), |this, element| {
-            this.take_table(source, element, definitions)
+    fn take_thresholds(&mut self, source: &Source<'_>, list: &Entry<'_>) -> Result<Vec<ThresholdLayer>, ConfigError> {
+        self.take_list(source, list, &tables(&list.path), |this, table| {
+            let threshold: ThresholdLayer = this.take_table(source, table, THRESHOLD)?;
+            for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
+                if let ("labels", Some(id)) = (entry.key, &threshold.id) {
+                    for label in source.entries(entry.table()?, &format!("{}.", entry.path)) {
+                        let labels = this.integration.threshold_labels.entry(id.clone()).or_default();
+                        labels.insert(label.key.to_owned(), label.text_as(Texts::Verbatim)?);
+                    }
+                    this.origins.insert(entry.path, entry.origin);
+                }
+            }
+            Ok(threshold)
         })
     }
 }

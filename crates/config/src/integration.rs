@@ -228,6 +228,8 @@ pub struct IntegrationSettings {
     pub alerting: Alerting,
     /// Threshold rules for metrics, at most 256. Default none.
     pub thresholds: Vec<ThresholdRule>,
+    /// The labels that a series must have for a threshold to apply, by the id of the threshold. Default none.
+    pub threshold_labels: BTreeMap<String, BTreeMap<String, String>>,
     /// Tags of this host, such as `role` = `web`: at most 16, with 512 bytes together. Default none.
     pub tags: BTreeMap<String, String>,
     /// The `services` and `tags` of the on-call services in the configuration, by the name of the endpoint. Default none.
@@ -264,6 +266,7 @@ impl Default for IntegrationSettings {
             store_monitoring: BTreeMap::new(),
             alerting: Alerting::default(),
             thresholds: Vec::new(),
+            threshold_labels: BTreeMap::new(),
             tags: BTreeMap::new(),
             routes: BTreeMap::new(),
             channels: BTreeMap::new(),

@@ -334,7 +334,10 @@ impl Layer {
             self.checks.entry(name).or_insert(check);
         }
         self.origins.fill_from(weaker.origins, &ours);
-        self.thresholds = self.thresholds.or(weaker.thresholds);
+        if self.thresholds.is_none() {
+            self.thresholds = weaker.thresholds;
+            self.integration.threshold_labels = weaker.integration.threshold_labels;
+        }
         if self.endpoints.is_none() {
             (self.endpoints, self.integration.of_endpoints) = (weaker.endpoints, weaker.integration.of_endpoints);
         }

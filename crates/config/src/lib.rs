@@ -295,6 +295,7 @@ impl Config {
         config.integration.resources = layer.integration.resources;
         config.integration.tags = layer.tags;
         config.checks = checks::resolve(layer.checks, &origins)?;
+        config.integration.threshold_labels = layer.integration.threshold_labels;
         thresholds::resolve(&mut config.integration, layer.thresholds.unwrap_or_default(), &origins)?;
         config.endpoints = endpoints::resolve(
             layer.endpoints.unwrap_or_default(),

@@ -15,6 +15,11 @@ pub use self::rule::{
     MAX_RULES, MAX_SUSTAINED, MAX_TEXT_BYTES, RuleError, ThresholdKind, ThresholdRule, ThresholdSeverity,
 };
 
+/// Maximum number of labels of a series, and of those that a threshold selects.
+pub const MAX_LABELS: usize = 16;
+/// Maximum size of the names and values of these labels together.
+pub const MAX_LABEL_BYTES: usize = 512;
+
 layer! {
     /// One threshold rule as a layer gave it. `None`: not given.
     #[derive(Clone, Debug, Default, PartialEq)]
@@ -83,6 +88,23 @@ pub enum ThresholdProblem {
         warning: f64,
         critical: f64,
     },
+    /// Labels that no series can have.
+    #[error(
+        "no series has such labels; give at most {MAX_LABELS}, with {MAX_LABEL_BYTES} bytes together, and no empty name or value"
+    )]
+    Labels,
+}
+
+/// Checks the labels that a threshold selects.
+///
+/// # Errors
+/// [`ThresholdProblem::Labels`].
+pub fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), ThresholdProblem> {
+    let mut sizes = labels.iter().flat_map(|(name, value)| [name.len(), value.len()]);
+    let fits = labels.len() <= MAX_LABELS && sizes.clone().sum::<usize>() <= MAX_LABEL_BYTES;
+    (fits && sizes.all(|size| size > 0))
+        .then_some(())
+        .ok_or(ThresholdProblem::Labels)
 }
 
 /// Returns the path of a list element: `thresholds[2]`.
@@ -137,6 +159,9 @@ impl Config {
         let mut ids = BTreeMap::new();
         for (index, threshold) in thresholds.iter().enumerate() {
             self.check_characters(index, threshold)?;
+            if let Some(labels) = self.integration.threshold_labels.get(&threshold.id) {
+                check_labels(labels).map_err(|problem| self.refuse(index, "labels", problem))?;
+            }
             self.check_ranges(THRESHOLD, threshold, |key| threshold_key(index, key))?;
             threshold
                 .check()

@@ -80,3 +80,17 @@ fn at_most_256_thresholds_are_allowed() {
         "bellwether.toml:1281: `thresholds`: there are 257 thresholds, but at most 256 are allowed; remove some";
     assert_eq!(refusal(of(257)), expected);
 }
+
+#[test]
+fn the_labels_of_a_threshold_come_from_the_layer_that_has_the_thresholds() {
+    let rule = "[[thresholds]]\nid = 'deep'\nmetric_name = 'depth'\nkind = 'max'\ncritical = 1\n";
+    let labels = |stronger: &str| {
+        let weaker = file(&format!("{rule}labels = {{ queue = 'mail' }}")).unwrap();
+        Config::resolve(file(stronger).unwrap().over(weaker))
+            .unwrap()
+            .integration
+            .threshold_labels
+    };
+    assert_eq!(labels("")["deep"]["queue"], "mail");
+    assert!(labels(rule).is_empty());
+}
