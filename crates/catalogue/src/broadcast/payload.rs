@@ -51,10 +51,15 @@ pub(super) fn metric(component: &str, metrics: Object) -> (&'static MessageType,
             (metrics::PerformanceMetric::TYPE, payload)
         }
         "emitter" => {
-            let payload = json!({
+            let mut payload = json!({
                 "operation": "event_emission", "count": number_in(&metrics, "events_emitted", 0),
                 "duration_ms": number_in(&metrics, "duration_ms", 1000),
             });
+            let mut tags = metrics;
+            tags.retain(|key, _| key != "events_emitted" && key != "duration_ms");
+            if !tags.is_empty() {
+                payload["tags"] = tags.into();
+            }
             (metrics::ThroughputMetric::TYPE, payload)
         }
         _ => {
