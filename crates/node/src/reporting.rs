@@ -121,18 +121,18 @@ impl Node {
         self.reporting().services()
     }
 
-    /// The last values of metrics published on this node while the integration was enabled, at most 4,096.
+    /// The last values of metrics published on this node while the integration was enabled, whatever their labels.
     pub fn gauges(&self) -> Vec<Gauge> {
         self.reporting().gauges()
     }
 
-    /// How often a metric was not kept because 4,096 others were.
+    /// How many series had to make room although they still reported, because the node had 8,192.
     pub fn gauges_refused(&self) -> u64 {
         self.reporting().gauges_refused()
     }
 
     /// Adds a threshold rule: a `MetricAlert` is published when a metric published on this node crosses the rule's
-    /// limits, and an alert is raised beyond the critical one. A rule with the same id is replaced.
+    /// limits, and an alert is raised. A rule with the same id is replaced.
     ///
     /// # Errors
     /// [`AddRuleError`] if the rule is invalid, or there are 256 already.

@@ -207,6 +207,12 @@ table! {
     /// A metric is beyond the critical limit of a threshold.
     MetricCritical = "metric_critical": Row::new(Condition, Client, Critical, "rule")
         .remedy("the-alert-metric_critical", "look at the program that publishes it, or change the threshold");
+    /// A metric is beyond the warning limit of a threshold.
+    MetricWarning = "metric_warning": Row::new(Condition, Client, Warning, "rule")
+        .remedy("the-alert-metric_warning", "look at the program that publishes it, or change the threshold");
+    /// A node leaves out series, numbers or labels.
+    SeriesLimit = "series_limit": Row::new(Condition, OwnNode, Warning, "metric_name").after_seconds(60)
+        .remedy("the-alert-series_limit", "take ids and long texts out of the names and tags of that metric");
     /// A circuit breaker refuses calls.
     CircuitBreakerOpen = "circuit_breaker_open": Row::new(Condition, OwnNode, Warning, "service")
         .doctor(Check::Subscriptions, Level::Warning, "programs are told not to call the service")

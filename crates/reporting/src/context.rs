@@ -32,6 +32,7 @@ use self::instance_info::instance_info;
 pub(crate) use self::living_members::LivingMembers;
 pub(crate) use self::standing::{Standing, measure_lateness};
 pub(crate) use self::switch::IntegrationState;
+use crate::rules::series::OwnSeries;
 
 /// Delay before subscribing again after a subscription was refused or ended.
 pub(crate) const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(1);
@@ -74,6 +75,9 @@ pub(crate) trait AllParts: Send + Sync {
 
     /// Keeps an alert that the disk has refused.
     fn on_refused(&self, instance: Instance, draft: &Draft, err: &PublishError);
+
+    /// Keeps a value that the node has measured.
+    fn record_own(&self, series: OwnSeries, label: &str, value: f64);
 
     /// Sends records to the other nodes.
     fn share(&self, mesh: &Mesh, records: Parts);

@@ -24,8 +24,9 @@ use crate::alerts::{self, AlertsPart, AlertsState};
 use crate::context::{AllParts, Context, IntegrationState, Part, Standing};
 use crate::emitters::{EmitterPools, EmittersPart};
 use crate::log_bridge::{self, LogEntries, LogsPart, LogsState, PublishedFilters};
-use crate::metrics::{Metrics, MetricsPart};
+use crate::metrics::{self, Metrics, MetricsPart};
 use crate::reporters::{self, Findings, ReportersPart, system};
+use crate::rules::series::OwnSeries;
 use crate::services::{self, ServicesPart, ServicesState};
 use crate::subscription_health::{self, HealthPart, SubscriptionHealthState};
 use crate::subsystems::SubsystemsPart;
@@ -93,6 +94,7 @@ impl ReportingNode {
         supervisor.spawn_forever("keep alerts", keep_alerts(state.clone()));
         silences::spawn(&state.alerts);
         reporters::spawn(&state.reporters);
+        supervisor.spawn_forever("watch series", metrics::run(state.metrics.clone()));
         subscription_health::spawn(&state.health);
         supervisor.spawn_forever("watch services", services::run(state.services.clone()));
         supervisor.spawn_forever("filter log entries", log_bridge::filter_entries(state.logs.clone()));
@@ -121,9 +123,7 @@ impl ReportingNode {
         if older.alerting != newer.alerting {
             node.state.alerts.state.configure(&newer.alerting);
         }
-        node.state
-            .metrics
-            .apply_thresholds(&older.thresholds, &newer.thresholds);
+        node.state.metrics.apply_thresholds(older, newer);
     }
 
     /// Reports that the node stops, and hands over its records of alerts. No other report follows.
@@ -182,9 +182,11 @@ impl State {
             log_entries: LogEntries::new(),
             published_filters: PublishedFilters::default(),
         };
+        let metrics = Part::new(&context, Metrics::new(context.id().clone()), alerts.clone());
+        metrics.apply_thresholds(&IntegrationSettings::default(), settings);
         Self {
             reporters: Part::new(&context, Findings::default(), alerts.clone()),
-            metrics: Part::new(&context, Metrics::new(&settings.thresholds), alerts.clone()),
+            metrics,
             services: Part::new(&context, ServicesState::default(), alerts.clone()),
             subsystems: Part::new(&context, watch::Sender::default(), ()),
             logs: Part::new(&context, logs, ()),
@@ -232,6 +234,10 @@ impl AllParts for State {
             let changed = alerts::apply_unstored(&self.alerts, draft);
             self.context.share_now(agreement::ALERTS, changed);
         }
+    }
+
+    fn record_own(&self, series: OwnSeries, label: &str, value: f64) {
+        self.metrics.record_own(series, label, value);
     }
 
     fn share(&self, mesh: &Mesh, records: Parts) {

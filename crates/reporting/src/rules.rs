@@ -14,7 +14,7 @@
 //! - [`bus_rules`]: alerts about an instance's publishers, consumers and message volume.
 //! - [`resources`]: alerts about the host's CPU, memory and file systems.
 //! - `mounts`, `units`: which file systems count, and which units of systemd are in trouble.
-//! - `series`: the last value of each metric, by its labels.
+//! - [`series`]: the last value of each metric, by its labels.
 //! - [`threshold`]: configurable limits on metrics.
 //! - [`alert_book`]: the life cycle of alerts.
 //! - [`keeping`]: when a node publishes a problem as an alert.
@@ -44,7 +44,6 @@ pub mod peer_troubles;
 pub mod bus_rules;
 pub(crate) mod mounts;
 pub mod resources;
-#[doc(hidden)]
 pub mod series;
 pub mod stale_failures;
 pub mod threshold;

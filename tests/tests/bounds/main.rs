@@ -7,6 +7,7 @@
 
 mod bodies;
 mod clients;
+mod labels;
 mod many_subjects;
 #[path = "../away/nowhere.rs"]
 mod nowhere;

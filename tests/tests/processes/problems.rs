@@ -106,6 +106,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
             scene!(programs::fail)
         }
         ServiceDegraded | SubscriptionDegraded | EndpointHeld | Other => scene!(programs::work_badly),
+        MetricWarning | SeriesLimit => scene!(programs::one_reports_too_much),
         ServicesUnrouted => scene!(programs::one_would_page_nobody),
         DeadLetters => scene!(programs::give_up_a_job),
         WorkersAbsent | JobsAtRisk | JobsDeleted | WorkLost | ProcessStuck => {

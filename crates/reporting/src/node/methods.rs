@@ -20,7 +20,7 @@ use crate::context::InstanceInfo;
 use crate::emitters::{EmitterPool, EmitterSettings, PoolInfo, StartPoolError};
 use crate::integration::{Details, Integration, PublishTypedError};
 use crate::log_bridge::{AttachError, LogBridge};
-use crate::metrics::{AddRuleError, Gauge, ThresholdRule};
+use crate::metrics::{AddRuleError, Gauge, MetricTable, ThresholdRule};
 use crate::services::Services;
 use crate::subscription_health::circuit_breaker::{BreakerHandle, BreakerInfo, BreakerOptions};
 use crate::subscription_health::{SubscriptionHealthTracker, published_settings};
@@ -134,6 +134,12 @@ impl ReportingNode {
     /// The services of the mesh.
     pub fn services(&self) -> Services {
         self.state.services.services()
+    }
+
+    /// The series and the thresholds of this node.
+    #[doc(hidden)]
+    pub fn metric_table(&self) -> MetricTable {
+        self.state.metrics.table()
     }
 
     /// The last values of metrics published on this node.

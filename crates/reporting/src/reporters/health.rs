@@ -3,6 +3,7 @@
 mod alerting;
 mod cgroup;
 mod file_systems;
+mod network;
 mod programs;
 mod sampler;
 
@@ -21,6 +22,7 @@ use crate::context::ticks::every;
 use crate::integration::Integration;
 use crate::reporters::ReportersPart;
 use crate::rules::resources::{Contention, Resource, SAMPLES};
+use crate::rules::series::OwnSeries;
 use crate::rules::threshold::ThresholdSeverity;
 
 /// Name of the component in the health messages.
@@ -65,6 +67,7 @@ pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
             if checks >= u64::from(SAMPLES) && node.keeper().is_ready() {
                 watches.report(&sample).await;
             }
+            record_series(&node, &sample);
             report_memory_kills(&integration, sample.memory_kills);
             report(&node, &integration, &watches, &sample, checks);
         }
@@ -79,6 +82,23 @@ async fn delay() -> Duration {
         tokio::time::sleep(PAUSE).await;
     }
     (began.elapsed() / PAUSES).saturating_sub(PAUSE)
+}
+
+fn record_series(node: &ReportersPart, sample: &Sample) {
+    let Ok(parts) = node.parts() else { return };
+    for reading in &sample.readings {
+        let series = match reading.resource {
+            Resource::Cpu => OwnSeries::CPU,
+            Resource::Memory => OwnSeries::MEMORY,
+            Resource::Disk => OwnSeries::DISK,
+            _ => continue,
+        };
+        parts.record_own(series, reading.mount.as_deref().unwrap_or_default(), reading.percent);
+    }
+    for (interface, [received, sent]) in &sample.traffic {
+        parts.record_own(OwnSeries::RECEIVED, interface, *received);
+        parts.record_own(OwnSeries::SENT, interface, *sent);
+    }
 }
 
 /// Puts kills for lack of memory into the story of the host. Only root may read which processes the kernel has chosen.

@@ -7,6 +7,7 @@
 //! - **Alerts with equal keys**, each published within [`dedupe_for`](AlertSettings::dedupe_for) of the previous one,
 //!   are one alert with a count, even if it has been acknowledged. The most severe gives it its id, severity, title and
 //!   node; of equally severe ones the one published first. It can be looked up by the ids of up to 16 of them.
+//! - **The alert of a threshold** is one alert until it is over, and has the title and the context that were published last.
 //! - **An acknowledgement** covers the alert it names and any that is no more severe. If the problem gets worse, the
 //!   alert is open again. An acknowledgement may arrive before its alert. Of two, the one with a resolution wins, then
 //!   the one that sorts first by resolution, name and note.
@@ -45,6 +46,7 @@ pub use bellwether_message::Severity;
 use bellwether_message::{Digest, Epoch, NodeId, Source};
 use bellwether_text::shortened;
 
+pub(crate) use self::alert::FINGERPRINT;
 use self::alert::compared_key;
 pub use self::alert::{
     Acknowledgement, Alert, AlertState, Escalation, MAX_ALERT_ID_BYTES, MAX_CONTEXT_BYTES, MAX_KEY_BYTES,

@@ -1,55 +1,70 @@
-//! Thresholds on metrics: when a value raises an alert, and when the alert is cleared.
+//! Thresholds on metrics: when a series is beyond a limit, and when it is within it again.
 //!
-//! A [`ThresholdRule`] names a metric and its limits. [`ThresholdEngine`] holds the rules and tracks each series, that
-//! is one rule, one node and one component. It returns only changes: a series that stays beyond its limit is reported
-//! once, and again when it rises from warning to critical.
+//! A [`ThresholdRule`] names a metric and its limits. The engine judges each series by itself. The series of one threshold,
+//! host and component are *siblings*, and share an alert.
 
-use std::collections::BTreeMap;
+mod siblings;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-use bellwether_message::NodeId;
 
 pub use bellwether_config::thresholds::{
     MAX_RULES, MAX_SUSTAINED, MAX_TEXT_BYTES, RuleError, ThresholdKind, ThresholdRule, ThresholdSeverity,
 };
+use bellwether_message::NodeId;
+use serde::{Deserialize, Serialize};
 
-/// Maximum number of series tracked. When full, the series without a sample for longest are dropped, raised series
-/// last. A raised series that is dropped is never reported as cleared.
-pub const MAX_SERIES: usize = 16_384;
+pub(crate) use self::siblings::{Judged, Siblings};
+use crate::rules::series::{Labels, Observer, Sample, SeriesId, labels_text};
+
+/// Series that are judged, counted once for each threshold. When full, the series without a value for longest are dropped,
+/// raised series last.
+const MAX_JUDGED: usize = 16_384;
 /// Series dropped at a time, so that not every new series scans them all.
-const EVICTION_BATCH: usize = 256;
+const EVICTION_BATCH: usize = 1_024;
+/// Stands for the series that an alert has no room to name. No labels have this text.
+pub(crate) const UNNAMED: &str = "further series";
 
-/// A change of a series.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ThresholdChange {
-    /// Id of the rule.
-    pub rule: String,
-    /// The metric that the rule applies to.
-    pub metric_name: String,
-    /// The component that the value belongs to; empty if none was given.
-    pub component: String,
-    /// The node that the value belongs to.
-    pub node: NodeId,
-    /// The last value.
-    pub current_value: f64,
-    /// Whether the limits are minimums or maximums.
-    pub threshold_type: ThresholdKind,
-    /// Severity of the limit that the series was beyond before.
-    pub before: Option<ThresholdSeverity>,
-    /// The limit that it is beyond now, with its severity. To be within a limit again, a value must clear it by the
-    /// hysteresis.
-    pub now: Option<(ThresholdSeverity, f64)>,
+/// A rule with what [`ThresholdRule`] has no fields for. The nodes share and store it as this JSON.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Threshold {
+    pub rule: ThresholdRule,
+    /// It applies only to series with all of these labels.
+    pub labels: Labels,
+    pub scope: ThresholdScope,
 }
 
-/// The rules, and the series that they apply to.
-#[derive(Debug, Default)]
-pub struct ThresholdEngine {
-    rules: BTreeMap<String, ThresholdRule>,
-    series: BTreeMap<SeriesKey, Series>,
+/// Where a threshold holds, and for how long.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ThresholdScope {
+    /// At one node, until that stops.
+    Node,
+    /// At one node, whose configuration has it.
+    Config,
+    /// At all nodes that have no threshold of their own with its id.
+    Mesh,
 }
 
-/// Rule id, node, component.
-type SeriesKey = (String, NodeId, String);
+impl Threshold {
+    pub(crate) fn applies_to(&self, id: &SeriesId) -> bool {
+        self.rule.applies_to(&id.name, &id.component)
+            && self
+                .labels
+                .iter()
+                .all(|(name, value)| id.labels.get(name) == Some(value))
+    }
+
+    /// Whether it selects a series of which only the text of the labels is known.
+    fn selects_text(&self, labels: &str) -> bool {
+        let all = format!(", {labels}, ");
+        let has =
+            |(name, value): (&String, &String)| all.contains(&format!(", {}, ", labels_text([(&**name, &**value)])));
+        labels == UNNAMED || self.labels.iter().all(has)
+    }
+}
 
 /// Why a rule was not added.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -62,158 +77,212 @@ pub enum AddRuleError {
     Full,
 }
 
+/// What siblings have in common, and the subject of their alerts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SiblingsKey {
+    pub(crate) rule: String,
+    pub(crate) node: NodeId,
+    pub(crate) component: String,
+}
+
+/// A series has risen to a level.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Crossing {
+    pub(crate) key: SiblingsKey,
+    pub(crate) rule: ThresholdRule,
+    pub(crate) value: f64,
+    pub(crate) level: ThresholdSeverity,
+}
+
+/// The thresholds of a node, and the series that they apply to.
+#[derive(Debug)]
+pub(crate) struct ThresholdEngine {
+    node: NodeId,
+    own: BTreeMap<String, Threshold>,
+    of_mesh: BTreeMap<String, Threshold>,
+    /// The thresholds in force, by the name of their metric.
+    by_metric: BTreeMap<String, Vec<Threshold>>,
+    /// The values that they select, by the name of the label.
+    selected: BTreeMap<String, BTreeSet<String>>,
+    siblings: BTreeMap<SiblingsKey, Siblings>,
+    /// Number of series in all `siblings`.
+    len: usize,
+    /// The caller takes them after each report.
+    pub(crate) crossings: Vec<Crossing>,
+    /// Set when series were dropped that still report. The caller resets it.
+    pub(crate) has_overflowed: bool,
+}
+
 impl ThresholdEngine {
-    /// Adds a rule, or replaces the one with the same id. The series of a replaced rule start over; those that it had
-    /// raised are returned as cleared.
-    ///
-    /// # Errors
-    ///
-    /// The rule is invalid, or there are too many. Nothing has changed then.
-    pub fn add(&mut self, rule: ThresholdRule) -> Result<Vec<ThresholdChange>, AddRuleError> {
-        rule.check()?;
-        if self.rules.len() >= MAX_RULES && !self.rules.contains_key(&rule.id) {
+    pub(crate) fn new(node: NodeId) -> Self {
+        let (own, of_mesh, by_metric, selected, siblings, crossings) = Default::default();
+        Self {
+            node,
+            own,
+            of_mesh,
+            by_metric,
+            selected,
+            siblings,
+            len: 0,
+            crossings,
+            has_overflowed: false,
+        }
+    }
+
+    /// Adds a threshold of this node, or replaces the threshold with its id.
+    pub(crate) fn add(&mut self, threshold: Threshold) -> Result<(), AddRuleError> {
+        threshold.rule.check()?;
+        if self.own.len() >= MAX_RULES && !self.own.contains_key(&threshold.rule.id) {
             return Err(AddRuleError::Full);
         }
-        let cleared = self.remove(&rule.id);
-        self.rules.insert(rule.id.clone(), rule);
-        Ok(cleared)
+        self.own.insert(threshold.rule.id.clone(), threshold);
+        self.apply();
+        Ok(())
     }
 
-    /// Removes a rule. The series that it had raised are returned as cleared.
-    pub fn remove(&mut self, id: &str) -> Vec<ThresholdChange> {
-        let Some(rule) = self.rules.remove(id) else {
-            return Vec::new();
-        };
-        let ended = self.series.extract_if(.., |(of, ..), _| of == id);
-        ended
-            .filter_map(|((_, node, component), series)| {
-                change_of(&rule, &node, &component, series.last, series.raised, None)
-            })
-            .collect()
+    /// Removes a threshold of this node.
+    pub(crate) fn remove(&mut self, id: &str) -> Option<Threshold> {
+        self.own.remove(id).inspect(|_| self.apply())
     }
 
-    /// The rules, sorted by id.
-    pub fn rules(&self) -> impl Iterator<Item = &ThresholdRule> {
-        self.rules.values()
-    }
-
-    /// The series that are beyond their critical limits, each as its last change, and with the time of its last value.
-    pub fn critical(&self) -> impl Iterator<Item = (ThresholdChange, Duration)> {
-        let critical = self
-            .series
-            .iter()
-            .filter(|(_, series)| series.raised == Some(ThresholdSeverity::Critical));
-        critical.filter_map(|((rule, node, component), series)| {
-            let change = change_of(self.rules.get(rule)?, node, component, series.last, None, series.raised)?;
-            Some((change, series.seen_at))
-        })
-    }
-
-    /// Whether the last value of a series is within its critical limit. False if it has had no value.
-    pub fn is_within_critical(&self, rule: &str, node: NodeId, component: &str) -> bool {
-        let series = self.series.get(&(rule.to_owned(), node, component.to_owned()));
-        series.is_some_and(|series| series.beyond_critical == 0 && series.raised < Some(ThresholdSeverity::Critical))
-    }
-
-    /// Checks a value of a metric; `component` may be empty. Returns at most one change for each rule on the metric.
-    /// Values that are not finite are ignored, as are samples with names longer than [`MAX_TEXT_BYTES`].
-    pub fn on_sample(
-        &mut self,
-        metric_name: &str,
-        component: &str,
-        node: &NodeId,
-        value: f64,
-        now: Duration,
-    ) -> Vec<ThresholdChange> {
-        if !value.is_finite() || metric_name.len() > MAX_TEXT_BYTES || component.len() > MAX_TEXT_BYTES {
-            return Vec::new();
+    /// Replaces the thresholds of the mesh.
+    pub(crate) fn share(&mut self, of_mesh: BTreeMap<String, Threshold>) {
+        if self.of_mesh != of_mesh {
+            self.of_mesh = of_mesh;
+            self.apply();
         }
-        let mut changes = Vec::new();
-        let rules = self.rules.values();
-        for rule in rules.filter(|rule| rule.applies_to(metric_name, component)) {
-            let key = (rule.id.clone(), node.clone(), component.to_owned());
-            if self.series.len() >= MAX_SERIES && !self.series.contains_key(&key) {
-                evict(&mut self.series);
+    }
+
+    fn apply(&mut self) {
+        let before = std::mem::take(&mut self.by_metric);
+        self.selected.clear();
+        let of_mesh = self.of_mesh.values().filter(|it| !self.own.contains_key(&it.rule.id));
+        for threshold in self.own.values().chain(of_mesh) {
+            self.by_metric
+                .entry(threshold.rule.metric_name.clone())
+                .or_default()
+                .push(threshold.clone());
+            for (name, value) in &threshold.labels {
+                self.selected.entry(name.clone()).or_default().insert(value.clone());
             }
-            let series = self.series.entry(key).or_default();
-            let before = series.raised;
-            series.on_value(rule, value, now);
-            changes.extend(change_of(rule, node, component, value, before, series.raised));
         }
-        changes
+        let before = BTreeMap::from_iter(before.values().flatten().map(|it| (&it.rule.id, it)));
+        self.siblings.retain(|key, siblings| {
+            let present = self.own.get(&key.rule).or(self.of_mesh.get(&key.rule));
+            let Some((old, new)) = before.get(&key.rule).zip(present) else {
+                return false;
+            };
+            if (&old.rule, &old.labels) != (&new.rule, &new.labels) {
+                siblings.on_changed(new);
+            }
+            new.rule.applies_to(&old.rule.metric_name, &key.component)
+        });
+        self.len = self.siblings.values().map(|siblings| siblings.series.len()).sum();
     }
-}
 
-/// The change of a series, if there is one.
-fn change_of(
-    rule: &ThresholdRule,
-    node: &NodeId,
-    component: &str,
-    value: f64,
-    before: Option<ThresholdSeverity>,
-    now: Option<ThresholdSeverity>,
-) -> Option<ThresholdChange> {
-    (before != now).then(|| ThresholdChange {
-        rule: rule.id.clone(),
-        metric_name: rule.metric_name.clone(),
-        component: component.to_owned(),
-        node: node.clone(),
-        current_value: value,
-        threshold_type: rule.kind,
-        before,
-        now: now.and_then(|severity| Some((severity, rule.limit(severity)?))),
-    })
-}
-
-fn evict(series: &mut BTreeMap<SeriesKey, Series>) {
-    let mut order: Vec<(bool, Duration, &SeriesKey)> = series
-        .iter()
-        .map(|(key, series)| (series.raised.is_some(), series.seen_at, key))
-        .collect();
-    order.sort_unstable();
-    let victims: Vec<SeriesKey> = order
-        .into_iter()
-        .take(EVICTION_BATCH)
-        .map(|(.., key)| key.clone())
-        .collect();
-    for key in &victims {
-        series.remove(key);
+    /// Takes a value that has come through another node, if it is newer than the last value here.
+    pub(crate) fn on_sample_elsewhere(&mut self, key: &SiblingsKey, sample: &Sample<'_>) {
+        let threshold = self.own.get(&key.rule).or(self.of_mesh.get(&key.rule));
+        let is_older = |known: &Judged| known.seen_at < sample.seen_at && known.reported_at != Some(sample.reported_at);
+        if let Some((threshold, siblings)) = threshold.zip(self.siblings.get_mut(key))
+            && threshold.applies_to(sample.id)
+            && siblings.get(sample.labels).map_or(self.len < MAX_JUDGED, is_older)
+        {
+            self.len += usize::from(siblings.get(sample.labels).is_none());
+            siblings.on_sample(&threshold.rule, sample);
+        }
     }
-}
 
-/// The state of one series under one rule.
-#[derive(Debug, Default)]
-struct Series {
-    /// Severity of the limit that the series is beyond, if any.
-    raised: Option<ThresholdSeverity>,
-    /// Consecutive samples beyond any limit, and beyond the critical one.
-    beyond: u32,
-    beyond_critical: u32,
-    /// The last value, and when it was published.
-    last: f64,
-    seen_at: Duration,
-}
-
-impl Series {
-    fn on_value(&mut self, rule: &ThresholdRule, value: f64, now: Duration) {
-        (self.last, self.seen_at) = (value, now);
-        let severity = rule.severity_of(value, 0.0);
-        self.beyond = next_streak(self.beyond, severity.is_some());
-        self.beyond_critical = next_streak(self.beyond_critical, severity == Some(ThresholdSeverity::Critical));
-        let reached = if self.beyond_critical >= rule.sustained {
-            Some(ThresholdSeverity::Critical)
-        } else if self.beyond >= rule.sustained {
-            Some(ThresholdSeverity::Warning)
-        } else {
-            None
+    /// Takes over the series that an alert names, after a restart: the good value of a sibling must not end it.
+    pub(crate) fn recall(&mut self, key: &SiblingsKey, level: ThresholdSeverity, named: Vec<(String, Judged)>) {
+        let Some(threshold) = self.own.get(&key.rule).or(self.of_mesh.get(&key.rule)) else {
+            return;
         };
-        let held = rule.severity_of(value, rule.hysteresis).min(self.raised);
-        self.raised = reached.max(held);
+        let siblings = self.siblings.entry(key.clone()).or_default();
+        for (labels, series) in named.into_iter().filter(|(labels, _)| threshold.selects_text(labels)) {
+            self.len += usize::from(siblings.get(&labels).is_none());
+            siblings.recall(&threshold.rule, level, &labels, series);
+        }
+    }
+
+    /// Finds the series that are overdue while their siblings report. Call it about once a second.
+    pub(crate) fn on_tick(&mut self) {
+        self.siblings.values_mut().for_each(Siblings::on_tick);
+    }
+
+    /// The thresholds of this node, and then those of the mesh, each sorted by id.
+    pub(crate) fn thresholds(&self) -> impl Iterator<Item = &Threshold> {
+        self.own.values().chain(self.of_mesh.values())
+    }
+
+    /// The threshold that is in force under an id.
+    pub(crate) fn threshold(&self, id: &str) -> Option<&Threshold> {
+        self.own.get(id).or(self.of_mesh.get(id))
+    }
+
+    /// The thresholds that are in force for a metric.
+    pub(crate) fn watching(&self, metric: &str) -> &[Threshold] {
+        self.by_metric.get(metric).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn siblings(&self) -> &BTreeMap<SiblingsKey, Siblings> {
+        &self.siblings
+    }
+
+    fn evict(&mut self, now: Duration) {
+        let rank = |series: &Judged| (series.level(), series.seen_at);
+        let mut ranks = Vec::from_iter(self.siblings.values().flat_map(|it| it.series.values()).map(rank));
+        let (_, &mut last, _) = ranks.select_nth_unstable(EVICTION_BATCH - 1);
+        self.siblings.retain(|_, siblings| {
+            let mut has_lost_raised = false;
+            siblings.series.retain(|_, series| {
+                let goes = rank(series) <= last && self.len + EVICTION_BATCH > MAX_JUDGED;
+                self.len -= usize::from(goes);
+                self.has_overflowed |= goes && now < series.seen_at.saturating_add(series.interval);
+                has_lost_raised |= goes && series.level().is_some();
+                !goes
+            });
+            // The remaining siblings must not pass for all. Without them, the series are recalled from their alert.
+            if has_lost_raised && siblings.series.values().all(|series| series.level().is_none()) {
+                self.len -= std::mem::take(&mut siblings.series).len();
+            }
+            !siblings.series.is_empty()
+        });
     }
 }
 
-fn next_streak(streak: u32, goes_on: bool) -> u32 {
-    if goes_on { streak.saturating_add(1) } else { 0 }
+impl Observer for ThresholdEngine {
+    fn selects(&self, label: &str, value: &str) -> bool {
+        self.selected.get(label).is_some_and(|values| values.contains(value))
+    }
+
+    fn on_sample(&mut self, sample: &Sample<'_>) {
+        let Some(thresholds) = self.by_metric.get(&sample.id.name).filter(|_| sample.value.is_finite()) else {
+            return;
+        };
+        for Threshold { rule, .. } in thresholds.iter().filter(|it| it.applies_to(sample.id)) {
+            let key = || SiblingsKey {
+                rule: rule.id.clone(),
+                node: NodeId::new(&sample.id.host).unwrap_or_else(|_| self.node.clone()),
+                component: sample.id.component.clone(),
+            };
+            let siblings = self.siblings.entry(key()).or_default();
+            let known = siblings.series.len();
+            let [before, now] = siblings.on_sample(rule, sample);
+            self.len += siblings.series.len() - known;
+            if let Some(level) = now.filter(|_| now > before) {
+                self.crossings.push(Crossing {
+                    key: key(),
+                    rule: rule.clone(),
+                    value: sample.value,
+                    level,
+                });
+            }
+        }
+        if self.len > MAX_JUDGED {
+            self.evict(sample.seen_at);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod senders;
 mod silences;
 mod stage;
 mod story;
+mod thresholds;
 mod truth;
 
 use bellwether_lock::RwLock;

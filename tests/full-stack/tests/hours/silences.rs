@@ -18,8 +18,8 @@ use crate::PLANTING;
 use crate::hosts::{Fleet, id, seed};
 use crate::pager::{Pager, Uplink};
 
-const MINUTE: Duration = Duration::from_mins(1);
-const HOSTS: [usize; 4] = [1, 2, 3, 4];
+pub(crate) const MINUTE: Duration = Duration::from_mins(1);
+pub(crate) const HOSTS: [usize; 4] = [1, 2, 3, 4];
 const SERVICES: [&str; 2] = ["shop", "cache"];
 const SHOP: &str = "service_health_failure:shop";
 
@@ -31,14 +31,14 @@ fn select() -> Selector {
     Selector::default()
 }
 
-struct Site {
-    fleet: Fleet,
+pub(crate) struct Site {
+    pub(crate) fleet: Fleet,
     /// `duty`, to which the hosts 1 and 3 can send, and `team`, to which the others can.
     pagers: [Arc<Mutex<Pager>>; 2],
     endpoints: BTreeMap<usize, (Endpoints, Uplink)>,
 }
 
-fn play(story: impl AsyncFnOnce(&mut Site)) {
+pub(crate) fn play(story: impl AsyncFnOnce(&mut Site)) {
     let _no_bug = PLANTING.read();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime
@@ -60,7 +60,7 @@ fn play(story: impl AsyncFnOnce(&mut Site)) {
 
 /// Each step ends with a minute in which the mesh notices it.
 impl Site {
-    async fn start(&mut self, hosts: &[usize]) {
+    pub(crate) async fn start(&mut self, hosts: &[usize]) {
         for &host in hosts {
             self.fleet.host(host).gossip_interval = Some(Duration::from_secs(1));
             self.fleet.start(host).await;
@@ -92,7 +92,7 @@ impl Site {
         sleep(MINUTE).await;
     }
 
-    async fn kill(&mut self, hosts: &[usize]) {
+    pub(crate) async fn kill(&mut self, hosts: &[usize]) {
         hosts
             .iter()
             .for_each(|host| self.endpoints[host].1.is_dead.store(true, Ordering::Relaxed));
@@ -126,12 +126,12 @@ impl Site {
         self.fleet.node(at).alerts().silences()
     }
 
-    fn alert(&self, key: &str) -> AlertView {
+    pub(crate) fn alert(&self, key: &str) -> AlertView {
         self.fleet.node(self.fleet.running()[0]).alerts().one(key).unwrap()
     }
 
     /// For `duty` and `team`: how often an alert has called, and whether it has an open incident.
-    fn told(&self, key: &str) -> [(usize, bool); 2] {
+    pub(crate) fn told(&self, key: &str) -> [(usize, bool); 2] {
         self.pagers.each_ref().map(|pager| {
             let pager = pager.lock();
             (pager.pages.get(key).copied().unwrap_or(0), pager.open().contains(key))
@@ -139,9 +139,9 @@ impl Site {
     }
 }
 
-const NEVER: (usize, bool) = (0, false);
-const CALLED: (usize, bool) = (1, true);
-const CLOSED: (usize, bool) = (1, false);
+pub(crate) const NEVER: (usize, bool) = (0, false);
+pub(crate) const CALLED: (usize, bool) = (1, true);
+pub(crate) const CLOSED: (usize, bool) = (1, false);
 
 #[test]
 fn a_planned_silence_outlasts_a_blackout_and_what_still_fails_pages_at_its_end() {

@@ -64,6 +64,25 @@ pub(super) async fn fail(mut stage: Stage) {
     .await;
 }
 
+pub(super) async fn one_reports_too_much(mut stage: Stage) {
+    stage.join("w a").await;
+    stage
+        .run("w", "thresholds set deep --mesh --metric depth --max --warning 10")
+        .await;
+    let report = json!({"component": "shop", "metrics": {"depth": 50, "queue": "mail", "trace": "x".repeat(600)}});
+    let shop = Clients::of(stage.node("a").http()).repeat(&format!("POST /v1/broadcast/metrics {report}"));
+    check(&mut stage, "metric_warning:a:deep:shop series_limit:a", async |stage| {
+        drop(shop);
+        stage
+            .run(
+                "a",
+                r#"broadcast metrics {"component":"shop","metrics":{"depth":1,"queue":"mail"}}"#,
+            )
+            .await;
+    })
+    .await;
+}
+
 pub(super) async fn work_badly(mut stage: Stage) {
     let health = |status| format!(r#"broadcast health_update {{"component":"db","status":"{status}"}}"#);
     let deliver = async |stage: &Stage, outcome: &str| {

@@ -228,6 +228,7 @@ impl Check {
             let details = [("interval_ms", json!(reports_every)), ("output", json!(output))];
             let details = Map::from_iter(details.map(|(name, value)| (name.to_owned(), value)));
             let again_within = node.services().report_check(&self.name, status.name().into(), details);
+            node.metric_table().record_check(&self.name, began.elapsed());
             due_at = began + again_within.unwrap_or(interval).min(interval);
             let run = CheckRun {
                 check: self.name.clone(),

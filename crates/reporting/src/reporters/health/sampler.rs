@@ -10,11 +10,13 @@ use sysinfo::System;
 
 use super::cgroup::{Cgroups, CpuShare, field, field_in};
 use super::file_systems::{FileSystem, FileSystems};
+use super::network::Network;
 use super::programs::Programs;
 use crate::rules::mounts::Mount;
 use crate::rules::resources::Resource;
 
 const MOUNTS: &str = "/proc/self/mountinfo";
+const INTERFACES: &str = "/proc/net/dev";
 /// The figures of the cache of ZFS. A container sees those of its host.
 const ZFS_CACHE: &str = "/proc/spl/kstat/zfs/arcstats";
 /// Identifies a host until it is started again, also in containers.
@@ -45,6 +47,8 @@ pub(super) struct Sample {
     pub(super) has_all_mounts: bool,
     /// Processes that were killed for lack of memory since the previous sample.
     pub(super) memory_kills: u64,
+    /// Bytes per second that each interface has received and sent since the previous sample.
+    pub(super) traffic: Vec<(String, [f64; 2])>,
 }
 
 /// The usage of one resource.
@@ -103,6 +107,7 @@ pub(super) struct Sampler {
     /// The container's CPU time at the previous sample.
     last_cpu: Option<(CpuShare, Instant)>,
     file_systems: FileSystems,
+    network: Network,
     programs: Programs,
     /// The usage of the processors and of the memory above which the programs are read.
     scarce_above: [f64; 2],
@@ -118,12 +123,15 @@ impl Sampler {
         if let Some(system) = &mut system {
             system.refresh_cpu_usage();
         }
+        let mut network = Network::default();
+        network.rates(&read_to_string(INTERFACES).unwrap_or_default(), Instant::now());
         let cgroups = Cgroups::find(Path::new("/"));
         Self {
             system,
             last_cpu: cgroups.cpu().map(|cpu| (cpu, Instant::now())),
             cgroups,
             file_systems: FileSystems::new(directory, settings),
+            network,
             programs: Programs::default(),
             scarce_above: [Resource::Cpu, Resource::Memory].map(|resource| {
                 let limits = settings.limits_of(resource.name(), None);
@@ -169,6 +177,9 @@ impl Sampler {
             load_avg: load.filter(|load| load.is_finite()),
             has_all_mounts: !mounts.is_empty(),
             memory_kills: self.new_memory_kills(container_memory.is_some()),
+            traffic: self
+                .network
+                .rates(&read_to_string(INTERFACES).unwrap_or_default(), Instant::now()),
             ..Sample::default()
         };
         self.add_cpu_and_memory(&mut sample, [container_cpu.is_some(), container_memory.is_some()]);

@@ -21,6 +21,8 @@ pub const MAX_TEXT_BYTES: usize = 512;
 pub const MAX_CONTEXT_BYTES: usize = 1_024;
 /// Maximum size of the context of an alert of Prometheus, whose link alone has the whole expression of its rule.
 const MAX_PROMETHEUS_BYTES: usize = 16 * 1_024;
+/// The field in the context of a threshold's alert that changes with the series that it names.
+pub(crate) const FINGERPRINT: &str = "series_fingerprint";
 
 /// When a message was published: by the clock of its node, then by its number.
 ///
@@ -136,6 +138,11 @@ impl Moment {
 }
 
 impl Alert {
+    /// Whether it brings the open alert of a threshold up to date, however old that is.
+    pub(super) fn is_update(&self) -> bool {
+        self.key.starts_with("metric_") && self.context.contains_key(FINGERPRINT)
+    }
+
     /// The node that has the problem.
     pub(super) fn affected(&self) -> &str {
         self.affected_node.as_deref().unwrap_or(self.node.as_str())

@@ -178,7 +178,13 @@ impl<'a> Entry<'a> {
 
     pub(super) fn view(&self) -> AlertView {
         let mut alert = self.named_by.alert.clone();
-        let nodes = self.nodes();
+        let mut nodes = self.nodes();
+        if let (latest, [node]) = (&self.latest.alert, nodes.as_mut_slice())
+            && latest.is_update()
+        {
+            (alert.title, alert.context) = (latest.title.clone(), latest.context.clone());
+            (node.title, node.context) = (latest.title.clone(), latest.context.clone());
+        }
         let broken = nodes.iter().find(|node| !node.has_recovered);
         if let Some(other) = broken.filter(|broken| broken.node != alert.affected()) {
             (alert.affected_node, alert.context) = (Some(other.node.clone()), other.context.clone());

@@ -437,7 +437,7 @@ impl Entries<'_> {
         let pause = next.first.time_ms.saturating_sub(before.latest.last.time_ms);
         let separates = |at: Moment| before.latest.alert.at <= at && at < next.alert.at;
         let resolved_at = before.resolution().map(|ack| ack.at);
-        (pause >= self.dedupe_for && !is_one_for_all_nodes(&next.alert.key))
+        (pause >= self.dedupe_for && !is_one_for_all_nodes(&next.alert.key) && !next.alert.is_update())
             || self.end.is_some_and(|end| separates(end.at))
             || before.recovery().is_some_and(|end| end.at < next.alert.at)
             || resolved_at.is_some_and(|at| at < next.alert.at)

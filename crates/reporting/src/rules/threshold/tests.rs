@@ -1,6 +1,8 @@
+use bellwether_message::Timestamp;
 use proptest::prelude::*;
 
 use super::*;
+use crate::rules::series::{MAX_SERIES, Report, SeriesTable};
 
 fn max(sustained: u32) -> ThresholdRule {
     ThresholdRule {
@@ -16,30 +18,147 @@ fn max(sustained: u32) -> ThresholdRule {
     }
 }
 
+fn of_node(rule: ThresholdRule) -> Threshold {
+    let (labels, scope) = (Labels::new(), ThresholdScope::Node);
+    Threshold { rule, labels, scope }
+}
+
 fn engine(rule: ThresholdRule) -> ThresholdEngine {
-    let mut engine = ThresholdEngine::default();
-    assert_eq!(engine.add(rule), Ok(Vec::new()));
+    let mut engine = ThresholdEngine::new(NodeId::new("a").unwrap());
+    engine.add(of_node(rule)).unwrap();
     engine
 }
 
-fn node(name: &str) -> NodeId {
-    NodeId::new(name).unwrap()
+/// Gives the engine a value of a metric, component and host.
+fn sample(engine: &mut ThresholdEngine, names: [&str; 3], value: f64) -> Vec<Crossing> {
+    let [name, component, host] = names.map(str::to_owned);
+    engine.on_sample(&Sample {
+        id: &SeriesId {
+            name,
+            component,
+            host,
+            ..SeriesId::default()
+        },
+        labels: "",
+        value,
+        reported_at: Timestamp::from_millis(0),
+        seen_at: Duration::ZERO,
+        interval: Duration::from_secs(10),
+        is_merged: false,
+    });
+    std::mem::take(&mut engine.crossings)
+}
+
+fn level(engine: &ThresholdEngine) -> Option<ThresholdSeverity> {
+    engine
+        .siblings
+        .values()
+        .flat_map(|it| it.series.values())
+        .filter_map(Judged::level)
+        .max()
 }
 
 /// The change for each value: `W` raised to warning, `C` to critical, `l` lowered, `.` cleared, `-` none.
 fn run(engine: &mut ThresholdEngine, values: &[f64]) -> String {
     let mut symbols = String::new();
     for value in values {
-        let changes = engine.on_sample("cpu_percent", "", &node("a"), *value, Duration::ZERO);
-        symbols.push(match changes.first().map(|change| (change.before, change.now)) {
-            None => '-',
-            Some((_, None)) => '.',
-            Some((_, Some((ThresholdSeverity::Critical, _)))) => 'C',
-            Some((None, Some(_))) => 'W',
-            Some((Some(_), Some(_))) => 'l',
+        let before = level(engine);
+        let crossed = sample(engine, ["cpu_percent", "", "a"], *value).pop();
+        symbols.push(match (crossed.map(|it| it.level), level(engine)) {
+            (Some(ThresholdSeverity::Critical), _) => 'C',
+            (Some(ThresholdSeverity::Warning), _) => 'W',
+            (None, now) if now == before => '-',
+            (None, Some(_)) => 'l',
+            (None, None) => '.',
         });
     }
     symbols
+}
+
+/// An engine behind a table, as in a node.
+struct Labelled(ThresholdEngine, SeriesTable);
+
+impl Labelled {
+    fn new(sustained: u32) -> Self {
+        Self(engine(max(sustained)), SeriesTable::new(MAX_SERIES))
+    }
+
+    /// Reports a value with the label `of`. Returns whether any series is critical then.
+    fn report(&mut self, seconds: u64, label: impl ToString, value: f64) -> bool {
+        let mut report = Report::read(
+            "performance_metric",
+            "t",
+            br#"{"metric_name":"cpu_percent","value":0}"#,
+            "a",
+        )
+        .unwrap();
+        (report.value, report.labels) = (value, vec![("of".into(), label.to_string().into())]);
+        self.1.record(
+            &mut report,
+            (Timestamp::from_millis(0), Duration::from_secs(seconds)),
+            &mut self.0,
+        );
+        self.0.on_tick();
+        level(&self.0) == Some(ThresholdSeverity::Critical)
+    }
+}
+
+#[test]
+fn a_series_stops_counting_only_after_three_of_its_intervals_in_which_siblings_report() {
+    let mut node = Labelled::new(1);
+    assert!(node.report(0, "v1", 95.0) && node.report(600, "v1", 95.0));
+    // The day in which all are silent counts as one interval.
+    let over_at = (86_400..90_000).step_by(60).find(|now| !node.report(*now, "v2", 1.0));
+    assert_eq!(over_at, Some(86_400 + 2 * 600));
+    assert!(node.report(90_000, "v1", 95.0));
+}
+
+#[test]
+fn one_full_queue_of_many_stays_critical_while_its_label_is_dropped_and_restored() {
+    for full in [0, 100, 299] {
+        let mut node = Labelled::new(1);
+        for index in 0..1_200 {
+            let value = if index % 300 == full { 95.0 } else { 1.0 };
+            assert_eq!(
+                node.report(index / 300 * 60, index % 300, value),
+                index >= full,
+                "{full} {index}"
+            );
+        }
+    }
+}
+
+#[test]
+fn values_with_the_ids_of_requests_are_sustained_but_those_of_one_round_are_not() {
+    let mut node = Labelled::new(3);
+    assert!((0..20).all(|queue| !node.report(0, queue, 95.0)));
+    let mut node = Labelled::new(3);
+    assert!((0..600).all(|id| node.report(id, id, 95.0) == (id >= 7)));
+    assert_eq!((600..700).find(|id| !node.report(*id, id, 1.0)), Some(629));
+}
+
+#[test]
+fn a_changed_threshold_keeps_the_series_that_it_still_finds_critical() {
+    let mut node = Labelled::new(1);
+    assert!(node.report(0, "mail", 95.0));
+    for (label, expected) in [("mail", true), ("mai", false)] {
+        let labels = [("of".to_owned(), label.to_owned())].into();
+        node.0
+            .add(Threshold {
+                labels,
+                ..of_node(max(1))
+            })
+            .unwrap();
+        assert_eq!(node.report(0, "sms", 99.0), expected);
+    }
+    assert!(node.report(0, "mai", 95.0));
+    node.0
+        .add(of_node(ThresholdRule {
+            critical: Some(96.0),
+            ..max(1)
+        }))
+        .unwrap();
+    assert_eq!(level(&node.0), Some(ThresholdSeverity::Warning));
 }
 
 /// The limits for warning and critical, values, and the changes.
@@ -86,18 +205,14 @@ fn with_the_largest_hysteresis_only_zero_clears_an_alert() {
 #[test]
 fn a_change_contains_the_limit_and_the_value() {
     let mut engine = engine(max(1));
-    let change = engine.on_sample("cpu_percent", "store", &node("a"), 91.0, Duration::ZERO);
-    let raised = ThresholdChange {
-        rule: "cpu".to_owned(),
-        metric_name: "cpu_percent".to_owned(),
-        component: "store".to_owned(),
-        node: node("a"),
-        current_value: 91.0,
-        threshold_type: ThresholdKind::Max,
-        before: None,
-        now: Some((ThresholdSeverity::Critical, 90.0)),
-    };
-    assert_eq!(change, [raised]);
+    let Crossing {
+        key,
+        rule,
+        value,
+        level,
+    } = sample(&mut engine, ["cpu_percent", "store", "b"], 91.0).remove(0);
+    assert_eq!([&*key.rule, key.node.as_str(), &*key.component], ["cpu", "b", "store"]);
+    assert_eq!((value, rule.limit(level)), (91.0, Some(90.0)));
 }
 
 #[test]
@@ -112,11 +227,7 @@ fn a_value_must_exceed_its_limit_for_the_sustained_number_of_samples() {
 #[test]
 fn each_node_and_component_is_a_series_of_its_own() {
     let mut engine = engine(max(2));
-    let mut sample = |name: &str, component: &str| {
-        engine
-            .on_sample("cpu_percent", component, &node(name), 95.0, Duration::ZERO)
-            .len()
-    };
+    let mut sample = |name: &str, component: &str| sample(&mut engine, ["cpu_percent", component, name], 95.0).len();
     assert_eq!([sample("a", "x"), sample("b", "x"), sample("a", "y")], [0, 0, 0]);
     assert_eq!([sample("a", "x"), sample("b", "x"), sample("a", "y")], [1, 1, 1]);
 }
@@ -127,31 +238,25 @@ fn a_rule_applies_only_to_its_metric_and_component_while_enabled() {
     rule.component = Some("store".to_owned());
     let mut engine = engine(rule.clone());
     let sample = |engine: &mut ThresholdEngine, metric: &str, component: &str| {
-        engine
-            .on_sample(metric, component, &node("a"), 95.0, Duration::ZERO)
-            .len()
+        sample(engine, [metric, component, "a"], 95.0).len()
     };
     assert_eq!(sample(&mut engine, "cpu_percent", "other"), 0);
     assert_eq!(sample(&mut engine, "memory", "store"), 0);
     assert_eq!(sample(&mut engine, "cpu_percent", "store"), 1);
     rule.enabled = false;
-    assert_eq!(engine.add(rule).unwrap().len(), 1);
+    engine.add(of_node(rule)).unwrap();
     assert_eq!(sample(&mut engine, "cpu_percent", "store"), 0);
-    assert!(engine.series.is_empty());
+    assert!(engine.siblings.is_empty());
 }
 
 #[test]
 fn raised_series_are_cleared_with_their_rule() {
     let mut engine = engine(max(1));
     for (name, value) in [("a", 95.0), ("b", 1.0)] {
-        engine.on_sample("cpu_percent", "", &node(name), value, Duration::ZERO);
+        sample(&mut engine, ["cpu_percent", "", name], value);
     }
-    let cleared = engine.remove("cpu");
-    assert_eq!(cleared.len(), 1);
-    assert_eq!((&cleared[0].node, cleared[0].current_value), (&node("a"), 95.0));
-    assert_eq!(cleared[0].now, None);
-    assert_eq!(engine.rules().count(), 0);
-    assert!(engine.series.is_empty());
+    assert!(level(&engine).is_some() && engine.remove("cpu").is_some());
+    assert_eq!((engine.thresholds().count(), engine.len, level(&engine)), (0, 0, None));
 }
 
 #[test]
@@ -175,45 +280,36 @@ fn an_invalid_rule_is_refused_with_the_valid_values() {
     for (change, words) in cases {
         let mut rule = max(1);
         change(&mut rule);
-        let err = ThresholdEngine::default().add(rule).unwrap_err().to_string();
+        let err = engine(max(1)).add(of_node(rule)).unwrap_err().to_string();
         assert!(err.contains(words), "{err}");
     }
 }
 
 #[test]
 fn rules_are_bounded_but_one_can_be_replaced() {
-    let mut engine = ThresholdEngine::default();
+    let mut engine = ThresholdEngine::new(NodeId::new("a").unwrap());
     let numbered = |index: usize| ThresholdRule {
         id: format!("r{index}"),
         ..max(1)
     };
     for index in 0..MAX_RULES {
-        engine.add(numbered(index)).unwrap();
+        engine.add(of_node(numbered(index))).unwrap();
     }
-    assert_eq!(engine.add(max(1)), Err(AddRuleError::Full));
-    assert_eq!(engine.add(numbered(0)), Ok(Vec::new()));
+    assert_eq!(engine.add(of_node(max(1))), Err(AddRuleError::Full));
+    assert_eq!(engine.add(of_node(numbered(0))), Ok(()));
 }
 
 #[test]
 fn series_are_bounded_and_raised_ones_are_evicted_last() {
     let mut engine = engine(max(1));
-    let mut sample = |index: usize, value: f64| {
-        let component = format!("c{index}");
-        let now = Duration::from_millis(index as u64);
-        engine
-            .on_sample("cpu_percent", &component, &node("a"), value, now)
-            .len()
-    };
+    let mut sample = |index: usize, value| sample(&mut engine, ["cpu_percent", &format!("c{index}"), "a"], value).len();
     sample(0, 95.0);
-    for index in 1..MAX_SERIES + 1_000 {
+    for index in 1..=MAX_JUDGED {
         sample(index, 50.0);
     }
     assert_eq!(sample(0, 96.0), 0, "it is still known as raised");
-    // Four batches were evicted for the last thousand.
-    assert_eq!(engine.series.len(), MAX_SERIES + 1_000 - 4 * EVICTION_BATCH);
-    engine.on_sample("cpu_percent", &"x".repeat(129), &node("a"), 1.0, Duration::ZERO);
-    let is_short = |(.., component): &SeriesKey| component.len() <= MAX_TEXT_BYTES;
-    assert!(engine.series.keys().all(is_short));
+    assert_eq!([engine.siblings.len(), engine.len], [MAX_JUDGED - EVICTION_BATCH; 2]);
+    assert!(engine.has_overflowed);
 }
 
 #[test]

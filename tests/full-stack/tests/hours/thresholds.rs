@@ -1,0 +1,172 @@
+//! A shop reports the depths of its queues, and thresholds page the service `duty`.
+
+use std::collections::BTreeMap;
+
+use bellwether::catalogue::families::metrics::PerformanceMetric;
+use bellwether::metrics::{Threshold, ThresholdScope};
+use bellwether::{Draft, Instance, ThresholdKind, ThresholdRule, Topic};
+use bellwether_full_stack::rng::Rng;
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::hosts::{id, seed};
+use crate::silences::{CALLED, CLOSED, HOSTS, MINUTE, NEVER, Site, play};
+
+const DEEP: &str = "metric_critical:app:deep:shop";
+const FULL: [(&str, u32); 2] = [("sms", 1), ("mail", 900)];
+const EMPTY: [(&str, u32); 2] = [("sms", 1), ("mail", 1)];
+
+impl Site {
+    /// Sets a critical limit of 100. `rule` is `ID METRIC`, and the labels that it selects.
+    async fn watch(&self, at: usize, scope: ThresholdScope, rule: &str) {
+        let (words, table) = (Vec::from_iter(rule.split(' ')), self.fleet.node(at).metric_table());
+        let labels = words.iter().filter_map(|word| word.split_once('='));
+        let labels = labels
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+        let mut rule = ThresholdRule::new(words[0], words[1], ThresholdKind::Max);
+        rule.critical = Some(100.0);
+        table.set(Threshold { rule, labels, scope }).unwrap();
+        table.confirm(words[0]).await;
+    }
+
+    /// Reports one queue after the other, each three times a minute.
+    async fn depths(&self, through: usize, queues: &[(&str, u32)], minutes: usize) {
+        for (queue, depth) in queues.repeat(3 * minutes) {
+            let metric = PerformanceMetric::new("depth", depth, "jobs").component("shop");
+            let metric = metric.tags(json!({"queue": queue})).node("app");
+            self.fleet.node(through).publish_typed(&metric, None).unwrap();
+            sleep(MINUTE / 3 / queues.len() as u32).await;
+        }
+    }
+
+    async fn restart(&mut self, hosts: &[usize]) {
+        self.kill(hosts).await;
+        self.start(hosts).await;
+    }
+
+    fn duty(&self, key: &str) -> (usize, bool) {
+        self.told(key)[0]
+    }
+}
+
+#[test]
+fn one_alert_follows_its_series_through_silence_restarts_and_a_lost_threshold() {
+    play(async |site| {
+        site.watch(2, ThresholdScope::Node, "deep depth").await;
+        site.depths(2, &FULL, 1).await;
+        let first = site.alert(DEEP).alert_id;
+        sleep(6 * MINUTE).await;
+        site.depths(2, &[("post", 1), ("sms", 500), ("mail", 900)], 1).await;
+        let title = "depth of shop on app is 900 (queue=mail) and 500 (queue=sms), above its critical limit of 100";
+        assert_eq!((site.alert(DEEP).title.as_str(), site.duty(DEEP)), (title, CALLED));
+
+        site.restart(&[2]).await;
+        assert!(
+            site.alert(DEEP)
+                .title
+                .contains("`deep` has ended with the restart of n2")
+        );
+        site.watch(2, ThresholdScope::Node, "deep depth").await;
+        site.depths(2, &[("mail", 1), ("sms", 500)], 1).await;
+        assert!(site.alert(DEEP).title.contains("is 500 (queue=sms),"));
+        assert_eq!((site.alert(DEEP).alert_id, site.duty(DEEP)), (first, CALLED));
+
+        site.depths(2, &[("mail", 1)], 3).await;
+        assert_eq!(site.duty(DEEP), CLOSED);
+    });
+}
+
+#[test]
+fn a_value_through_another_node_counts_and_a_deleted_threshold_ends_its_alert() {
+    play(async |site| {
+        site.watch(2, ThresholdScope::Node, "deep depth").await;
+        site.depths(4, &EMPTY, 1).await;
+        site.depths(2, &FULL, 1).await;
+        site.depths(4, &FULL, 2).await;
+        assert_eq!(site.duty(DEEP), CALLED);
+        site.depths(4, &EMPTY, 1).await;
+        assert_eq!(site.duty(DEEP), CLOSED);
+
+        site.watch(2, ThresholdScope::Mesh, "deep depth").await;
+        site.depths(2, &FULL, 1).await;
+        site.kill(&[2]).await;
+        assert_eq!(site.duty(DEEP), (2, true));
+        site.depths(4, &EMPTY, 1).await;
+        site.start(&[2]).await;
+        assert_eq!(site.duty(DEEP), (2, false));
+
+        site.depths(4, &FULL, 1).await;
+        site.kill(&[4]).await;
+        let table = site.fleet.node(1).metric_table();
+        table.remove_from_mesh("deep");
+        assert_eq!(table.confirm("deep").await.missing, [id(4)]);
+        sleep(MINUTE).await;
+        assert_eq!(site.duty(DEEP), (3, false));
+        site.start(&[4]).await;
+        assert_eq!(site.fleet.node(4).metric_table().thresholds(), []);
+    });
+}
+
+#[test]
+fn logged_errors_page_until_a_quiet_minute_also_after_a_restart() {
+    play(async |site| {
+        site.watch(1, ThresholdScope::Mesh, "any bellwether.log_errors").await;
+        site.watch(1, ThresholdScope::Mesh, "shop bellwether.log_errors service=shop")
+            .await;
+        for topic in ["logs:mailer:error", "logs:shop:info"].repeat(101) {
+            let line = Draft::new(Topic::new(topic).unwrap(), "line");
+            site.fleet.node(2).publish(Instance::Logging, &line).unwrap();
+        }
+        for _ in 0..7 {
+            if site.duty("metric_critical:n2:any") == NEVER {
+                sleep(MINUTE / 6).await;
+            }
+        }
+        sleep(MINUTE / 6).await;
+        site.kill(&[2]).await;
+        assert!(
+            site.alert("metric_critical:n2:any")
+                .title
+                .contains("is 101 (service=mailer)")
+        );
+        assert_eq!(site.duty("metric_critical:n2:any"), CALLED);
+        site.start(&[2]).await;
+        sleep(MINUTE).await;
+        assert_eq!(
+            ["any", "shop"].map(|rule| site.duty(&format!("metric_critical:n2:{rule}"))),
+            [CLOSED, NEVER]
+        );
+    });
+}
+
+/// After each step, a threshold has an open incident if and only if one of its queues is full, and has called once for it.
+#[test]
+fn queues_fill_at_random_while_their_program_moves_and_nodes_restart() {
+    play(async |site| {
+        site.watch(1, ThresholdScope::Mesh, "deep depth").await;
+        site.watch(3, ThresholdScope::Mesh, "mail depth queue=mail").await;
+        let (mut rng, mut through, mut expected) = (Rng::new(seed()), 2, [NEVER; 2]);
+        let mut depths = BTreeMap::from(FULL);
+        for _ in 0..std::env::var("FLEET_HOURS").map_or(12, |hours| 20 * hours.parse::<usize>().unwrap()) {
+            site.depths(through, &Vec::from_iter(depths.clone()), 2).await;
+            let are_full = [depths.values().any(|depth| *depth > 100), depths["mail"] > 100];
+            for ((calls, is_open), is_full) in expected.iter_mut().zip(are_full) {
+                (*calls, *is_open) = (*calls + usize::from(is_full && !*is_open), is_full);
+            }
+            let told = [DEEP, "metric_critical:app:mail:shop"].map(|key| site.duty(key));
+            assert_eq!(told, expected, "FLEET_SEED={}: {depths:?} through {through}", seed());
+            let step = *rng.pick(&[
+                "mail", "mail", "sms", "sms", "move", "move", "pause", "restart", "blackout",
+            ]);
+            println!("{step}");
+            match step {
+                "move" => through = *rng.pick(&HOSTS),
+                "pause" => sleep(6 * MINUTE).await,
+                "restart" => site.restart(&[through]).await,
+                "blackout" => site.restart(&HOSTS).await,
+                queue => _ = depths.insert(queue, 901 - depths[queue]),
+            }
+        }
+    });
+}
