@@ -1,12 +1,13 @@
 //! `GET /metrics`: metrics in the formats of Prometheus and OpenMetrics.
 //!
-//! Label values are from closed lists or names of nodes and need no escaping, except for the labels of [`reports`]. No
-//! label is a topic, so the number of samples is bounded; `/v1/topics` lists the busiest topics.
+//! Label values are from closed lists or names of nodes and need no escaping, except for the labels of [`reports`] and
+//! [`series`]. No counter has a topic as its label, so the number of samples is bounded; `/v1/topics` lists the busiest topics.
 
 mod exposition;
 mod instances;
 mod members;
 mod reports;
+mod series;
 mod streams;
 
 use std::sync::OnceLock;
@@ -16,7 +17,8 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::processes::RunFigures;
 use bellwether::work::{GroupFigures, JOB_BUCKETS_MS};
-use bellwether::{IntegrationStatus, ProcessFigures, SpanCounts, Timestamp};
+use bellwether::{Instance, IntegrationStatus, ProcessFigures, SpanCounts, Timestamp};
+use bellwether_access::Caller;
 use bellwether_delivery::Refusal;
 
 use self::exposition::{Exposition, Metric, TextFormat, metrics};
@@ -83,6 +85,12 @@ const PROCESSES: [Metric<RunFigures>; 7] = metrics! {
     bellwether_process_halted: |process| u8::from(process.problem.is_some());
 };
 
+/// Whether a client may see the series with this topic.
+pub(crate) fn may_see(caller: &Caller, topic: &str) -> bool {
+    let may_look = caller.has_look_permission() && !caller.is_denied(Instance::Metrics, topic);
+    may_look || caller.may_receive(Instance::Metrics, topic)
+}
+
 fn age(oldest: Timestamp) -> f64 {
     Timestamp::now().since(oldest).as_secs_f64()
 }
@@ -107,6 +115,7 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
     }
     reports::write_reports(node, &mut out);
     reports::write_services(node, client.caller(), &mut out);
+    series::write_series(node, client.caller(), &mut out);
     let groups = node.group_figures().into_iter();
     let groups = groups.map(|(group, metrics)| (format!("group=\"{group}\""), metrics));
     out.table(&GROUPS, &groups.collect::<Vec<_>>());

@@ -47,7 +47,6 @@ pub(super) fn write_reports(node: &Node, out: &mut Exposition) {
     write_alerts(node, out);
     write_subscriptions(node, out);
     write_breakers(node, out);
-    // At most 4,096 samples. A counter has the number of metrics that did not fit.
     write_gauges(&node.gauges(), out);
     let help = "Metrics not kept because the maximum number of series was reached.";
     out.single("bellwether_gauges_refused_total", help, node.gauges_refused());
@@ -176,7 +175,7 @@ fn write_gauges(gauges: &[Gauge], out: &mut Exposition) {
 }
 
 /// Escapes a label value from an untrusted source, so that it cannot end the value or the line.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 

@@ -4,11 +4,12 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use bellwether_tests::Client;
-use serde_json::Value;
+use bellwether_tests::deadline::patiently;
+use bellwether_tests::{Client, Lab};
+use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::program::start_server;
+use crate::program::{deploy_tool, start_server};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/prometheus/alerts.yml");
 
@@ -67,4 +68,36 @@ impl Prometheus {
         let up = answer["data"]["result"][0]["value"][1].as_str();
         up.and_then(|up| up.parse().ok()) == Some(nodes)
     }
+}
+
+#[tokio::test]
+async fn prometheus_scrapes_each_number_of_a_broadcast_with_its_labels_and_its_time() {
+    let Some(program) = deploy_tool("prometheus") else {
+        return;
+    };
+    let lab = Lab::default();
+    let node = lab.node("a").start().await;
+    let numbers = json!({"operations_count": 1000, "stores_count": 2, "duration_ms": 250, "success_count": 995, "error_count": 5});
+    let odd = json!({"value": 1, "job": "a\"\\\n", "größe": "ü", "a.b": "1", "a-b": "2", "__name__": "x"});
+    for (component, metrics) in [("persistence", &numbers), ("odd", &odd)] {
+        let request = format!(
+            "POST /v1/broadcast/metrics {}",
+            json!({"component": component, "metrics": metrics})
+        );
+        assert_eq!(node.client().await.call(&request).await.status, 200);
+    }
+    let mut prometheus = Prometheus::start(&program, lab.folder(), lab.ip(), &[("a", node.http())]).await;
+    patiently("the node is scraped", async || prometheus.scrapes(1).await).await;
+    let fresh = "bellwether_series_value+and+abs(time()-bellwether_series_last_report_timestamp_seconds)%3C300";
+    let answer = prometheus
+        .client
+        .get(&format!("/api/v1/query?query={fresh}"))
+        .await
+        .json();
+    let all = answer["data"]["result"].as_array().unwrap();
+    let find = |name: &str| all.iter().find(|it| it["metric"]["metric"] == name).expect(name);
+    for (name, value) in numbers.as_object().unwrap() {
+        assert_eq!(find(name)["value"][1].as_str(), Some(&*value.to_string()));
+    }
+    assert_eq!(find("odd")["metric"]["label_job"], odd["job"]);
 }
