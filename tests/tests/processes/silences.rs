@@ -185,3 +185,21 @@ async fn beside_a_sender_of_release_0_4_a_silence_warns_and_a_route_is_refused()
     config(&lab, "new", &pager, "services = ['db']");
     new.run("reload").await.expect(1, &["upgrade old first"]);
 }
+
+/// Such a node confirms the record of a silence, and would pass for one that applies the threshold.
+#[tokio::test]
+async fn a_threshold_for_the_mesh_names_the_nodes_that_only_store_it() {
+    let Some(earlier) = earlier_releases([0, 5, 0]..[0, 6, 0]).pop() else {
+        return;
+    };
+    let lab = Lab::default();
+    let old = lab.node("old").program(&earlier).start().await;
+    let new = lab.node("new").seed(old.mesh()).start().await;
+    wait_until_linked(&[&old, &new]).await;
+    let mut page = include_str!("../../../crates/manual/reference/metrics.md").lines();
+    let set = page.find_map(|line| line.strip_prefix("bellwether ")).unwrap();
+    for command in [set, "thresholds list"] {
+        let names_it = async || new.run(command).await.stderr.contains("until they are upgraded: old");
+        eventually("the old node is named", names_it).await;
+    }
+}

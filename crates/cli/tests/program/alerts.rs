@@ -75,6 +75,7 @@ fn a_threshold_is_set_listed_and_removed() {
     assert_eq!(cells.join(" "), "deep/queue queue_depth - max 100.0 - 1 0.05 yes");
     let listed = node.run(&["thresholds"]);
     assert_eq!(listed.stdout, set.stdout);
+    assert!(listed.stderr.contains("`deep/queue` matches no series"), "{listed:?}");
     let listed = rows(&node.run(&["thresholds", "list", "--format", "json"]));
     assert_eq!((listed.len(), &listed[0]["id"]), (1, &json!("deep/queue")));
 
@@ -101,6 +102,26 @@ fn a_threshold_is_set_listed_and_removed() {
     again.expect_failure(1, &["the node refused: node ", " has no threshold `deep/queue`"]);
     assert!(rows(&node.run(&["thresholds", "--format", "json"])).is_empty());
 
+    node.stop();
+}
+
+#[test]
+fn thresholds_judge_the_nodes_own_series() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let config = "checks.db = {command = ['true'], interval_ms = 1000}
+        thresholds = [{id = 'full', metric_name = 'bellwether.memory_percent', kind = 'max', warning = 0}]";
+    std::fs::write(&file, config).unwrap();
+    let node = RunningNode::start_with(&["--config", file.path().to_str().unwrap()]);
+    let set = "thresholds set slow --mesh --metric bellwether.check_duration --label service=db --max --critical 0";
+    assert!(node.run(&words(set)).stdout.contains("service=db  mesh"));
+    let titles = ["bellwether.memory_percent on", "(service=db), above its critical limit"];
+    let began = Instant::now();
+    while !titles
+        .iter()
+        .all(|title| node.run(&["alerts", "--format", "json"]).stdout.contains(title))
+    {
+        assert!(began.elapsed() < DEADLINE);
+    }
     node.stop();
 }
 

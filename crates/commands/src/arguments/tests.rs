@@ -230,6 +230,9 @@ thresholds remove '' => ID
 thresholds set x --max --warning 1 => --metric
 thresholds set x --metric m --warning 1 => --max|--min
 thresholds set x --metric m --max --min --warning 1 => cannot be used with
+thresholds set x --metric m --max --warning 1 --label queue => NAME=VALUE
+thresholds set x --metric m --max --warning 1 --label queue= => no empty name or value
+thresholds set x --metric m --max --warning 1 --label q=a --label q=b => each name once
 thresholds set x --metric m --max => give `warning`, `critical` or both
 thresholds set x --metric m --max --warning 2 --critical 1 => critical (1) must be above warning (2)
 thresholds set x --metric m --max --warning inf => a number such as 100

@@ -1,21 +1,42 @@
 //! `bellwether thresholds`: lists or changes the metric thresholds of a node.
 
+use std::collections::BTreeMap;
+
+use bellwether::config::thresholds::check_labels;
 use bellwether::{ThresholdKind, ThresholdRule};
-use bellwether_client::Path;
+use bellwether_client::{CallError, Client, Path};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use serde_json::{Value, json};
 
 use crate::arguments;
-use crate::ask::{Method, NodeOptions};
-use crate::failure::Failure;
+use crate::ask::{Method, NodeOptions, print_table};
+use crate::failure::{Failure, print_warnings};
 use crate::output::printable;
+use crate::runtime::block_on;
 use crate::table::Columns;
 
 const PATH: &str = "/v1/thresholds";
 const COLUMNS: Columns =
     Columns("THRESHOLD=id METRIC=metric_name COMPONENT KIND WARNING CRITICAL SUSTAINED HYSTERESIS ENABLED");
+/// For thresholds of which some select labels, or are those of the mesh.
+const ALL_COLUMNS: Columns = Columns(
+    "THRESHOLD=id METRIC=metric_name COMPONENT KIND WARNING CRITICAL SUSTAINED HYSTERESIS ENABLED LABELS SCOPE SERIES",
+);
+/// The lists of nodes in an answer, and what each means for a threshold of the mesh.
+const EXCEPTIONS: [(&str, &str); 3] = [
+    (
+        "missing",
+        "is not confirmed by these nodes, which learn of changes when they are back",
+    ),
+    ("too_old", "does not hold at these nodes until they are upgraded"),
+    (
+        "overridden",
+        "does not hold at these nodes, which have their own threshold with that ID",
+    ),
+];
 
-/// List or change the metric thresholds of a node
+/// List or change the metric thresholds of a node or of the mesh
 #[derive(Debug, Args)]
 pub(crate) struct Thresholds {
     #[command(subcommand)]
@@ -28,13 +49,16 @@ pub(crate) struct Thresholds {
 enum Action {
     /// List the thresholds of a node; the default command
     List,
-    /// Add a threshold, or replace the one with the same ID, until the node stops
+    /// Add a threshold, or replace the one with the same ID
     Set(Rule),
-    /// Remove a threshold until the node stops
+    /// Remove a threshold of the node, or else of the mesh, and end its alerts
     Remove {
         /// ID of the threshold
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         id: String,
+        /// Remove that of the mesh, even if the node has its own with this ID
+        #[arg(long)]
+        mesh: bool,
     },
 }
 
@@ -48,6 +72,12 @@ struct Rule {
     /// Watch only this component, or this percentile of a latency [default: each one separately]
     #[arg(long, value_name = "NAME")]
     component: Option<String>,
+    /// Watch only series with this label; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
+    label: Vec<(String, String)>,
+    /// Store it on all nodes [default: on this node, until it stops]
+    #[arg(long)]
+    mesh: bool,
     #[command(flatten)]
     kind: Kind,
     /// Limit beyond which a value raises a warning
@@ -86,6 +116,25 @@ impl Rule {
         rule.check().map_err(arguments::error)?;
         Ok(rule)
     }
+
+    fn body(&self) -> Result<Value, Failure> {
+        let (mut body, labels) = (json!(self.checked()?), BTreeMap::from_iter(self.label.clone()));
+        check_labels(&labels).map_err(arguments::error)?;
+        if labels.len() < self.label.len() {
+            return Err(arguments::error(
+                "a series has one value for each label: give each name once, or set two thresholds",
+            ));
+        }
+        if !labels.is_empty() {
+            body["labels"] = json!(labels);
+        }
+        Ok(body)
+    }
+}
+
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, such as queue=mail")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
 fn finite(text: &str) -> Result<f64, String> {
@@ -98,23 +147,81 @@ fn finite(text: &str) -> Result<f64, String> {
 impl Thresholds {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
-            None | Some(Action::List) => self.node.print_list(PATH, COLUMNS),
+            None | Some(Action::List) => block_on(async {
+                let client = self.node.connect().await?;
+                let answer = match self
+                    .node
+                    .send(&client, Method::Get, &format!("{PATH}?status=true"), "")
+                    .await
+                {
+                    Err(err) if is_too_old(&err) => self.node.send(&client, Method::Get, PATH, "").await?,
+                    answer => answer?,
+                };
+                answer.print(|| print(&answer.parse::<Vec<Value>>()?))
+            }),
             Some(Action::Set(rule)) => {
-                let rule = rule.checked()?;
-                let body = serde_json::to_vec(&rule).map_err(anyhow::Error::from)?;
-                let answer = self.node.ask(Method::Put, &path_of(&rule.id), body)?;
-                answer.print_row(COLUMNS)
+                let answer = self.node.ask_with(
+                    Method::Put,
+                    &path_of(&rule.id, rule.mesh),
+                    rule.body()?.to_string(),
+                    failure,
+                )?;
+                answer.print(|| print(&[answer.parse()?]))
             }
-            Some(Action::Remove { id }) => {
-                let answer = self.node.ask(Method::Delete, &path_of(id), "")?;
+            Some(Action::Remove { id, mesh }) => {
+                let answer = self.node.ask_with(Method::Delete, &path_of(id, *mesh), "", failure)?;
+                warn_of(&answer.parse()?);
                 answer.print_as(format_args!("removed {}", printable(id)))
             }
         }
     }
 }
 
-fn path_of(id: &str) -> Path {
-    Path::new(PATH).segment(id)
+fn path_of(id: &str, is_for_mesh: bool) -> String {
+    let mut query = Path::new(PATH).segment(id).query();
+    query.add_given("mesh", is_for_mesh.then_some("true"));
+    query.as_str().to_owned()
+}
+
+/// Releases up to 0.5.0 take no parameters and no labels.
+fn is_too_old(err: &CallError) -> bool {
+    err.reason() == Some("bad_query") || err.to_string().contains("unknown field `labels`")
+}
+
+fn failure(err: CallError, _: &Client) -> Failure {
+    match is_too_old(&err) {
+        true => Failure::new("this node is too old for --mesh and --label: upgrade it, or ask another node"),
+        false => err.into(),
+    }
+}
+
+fn print(thresholds: &[Value]) -> Result<(), Failure> {
+    let needs_all = thresholds
+        .iter()
+        .any(|it| it["scope"] == "mesh" || it["labels"].is_object());
+    print_table(if needs_all { ALL_COLUMNS } else { COLUMNS }, thresholds)?;
+    thresholds.iter().for_each(warn_of);
+    Ok(())
+}
+
+/// Says where a threshold has no effect.
+fn warn_of(threshold: &Value) {
+    let id = threshold["id"].as_str().unwrap_or_default();
+    if threshold["series"] == 0 && threshold["enabled"] == true {
+        print_warnings([format!(
+            "`{id}` matches no series so far; `bellwether metrics` has their names and labels"
+        )]);
+    }
+    for (field, meaning) in EXCEPTIONS {
+        let nodes = Vec::from_iter(
+            threshold[field]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str),
+        );
+        print_warnings((!nodes.is_empty()).then(|| format!("`{id}` {meaning}: {}", nodes.join(", "))));
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,9 @@
+use bellwether_access::{Grant, Policy};
+use bellwether_tests::deadline::{eventually, until};
+use bellwether_tests::json::AssertHas;
 use serde_json::json;
 
+use crate::access::{grant, looking, permissions, server};
 use crate::server::TestServer;
 
 const RULE: &str = r#"{"metric_name":"queue_depth","kind":"max","warning":100}"#;
@@ -42,6 +46,10 @@ async fn an_invalid_rule_is_refused_with_the_reason() {
         PUT /v1/thresholds/r {"kind":"max","warning":1}       | 422 invalid_payload | missing field `metric_name`
         PUT /v1/thresholds/r {"metric_name":"m","kind":"most","warning":1} | 422 invalid_payload | `min` or `max`
         PUT /v1/thresholds/r {"metric_name":"m","kind":"max","warn":2} | 422 invalid_payload | unknown field `warn`
+        PUT /v1/thresholds/r {"labels":{"shard":1}}           | 422 invalid_fields labels | an object of texts
+        PUT /v1/thresholds/r {"labels":{"queue":""}}          | 422 invalid_fields labels | no empty name or value
+        PUT /v1/thresholds/r?mesh {"metric_name":"m","kind":"max"} | 422 invalid_fields | has no limit
+        DELETE /v1/thresholds/r?mesh                          | 404 unknown_threshold | the mesh has no
         PUT /v1/thresholds/r []                               | 422 invalid_payload | a JSON object such as
         PUT /v1/thresholds/r {                                | 400 bad_json       |
         PUT /v1/thresholds/r?sustained=2 {}                   | 400 bad_query      |
@@ -72,4 +80,76 @@ async fn the_number_of_rules_is_limited() {
     assert_eq!((added, server.node.thresholds().len()), (256, 256));
     let known = client.send("PUT", "/v1/thresholds/r0", &[], RULE).await;
     assert_eq!(known.status, 200);
+}
+
+#[tokio::test]
+async fn a_rule_of_the_mesh_judges_the_numbers_of_a_broadcast_at_another_node() {
+    let [a, b] = TestServer::pair().await;
+    let (mut at_a, mut at_b) = (a.client().await, b.client().await);
+    a.node.integration().enable();
+    b.node.integration().enable();
+    let rule = r#"{"metric_name":"error_count","kind":"max","warning":10,"labels":{"store":"main"}}"#;
+    let set = at_a
+        .call(&format!("PUT /v1/thresholds/errors?mesh {rule}"))
+        .await
+        .json();
+    set.assert_has(json!({"scope": "mesh", "series": 0, "too_old": []}));
+    until("b has it", || b.node.metric_table().thresholds().len() == 1).await;
+    for store in ["main", "test"] {
+        let metrics = json!({"error_count": 700, "store": store});
+        b.node.integration().broadcast_metrics("persistence", metrics).unwrap();
+    }
+    let key = "metric_warning:b:errors:persistence";
+    until("it warns", || a.node.alerts().is_raised(key)).await;
+    let title = "error_count of persistence on b is 700 (store=main), above its warning limit of 10";
+    assert_eq!(a.node.alerts().one(key).unwrap().title, title);
+    let mut listed = async |field: &str| at_a.get("/v1/thresholds?status").await.json()[0][field].clone();
+    eventually("the series is counted", async || listed("series").await == 1).await;
+
+    at_b.call(&format!("PUT /v1/thresholds/errors {rule}")).await;
+    eventually("b is named", async || listed("overridden").await == json!(["b"])).await;
+    at_b.call("DELETE /v1/thresholds/errors").await;
+    assert!(b.node.alerts().is_raised(key), "the rule of the mesh holds again");
+    assert_eq!(
+        at_b.call(&format!("PUT /v1/thresholds/errors {set}")).await.json()["scope"],
+        "mesh"
+    );
+    at_b.call("DELETE /v1/thresholds/errors").await;
+    until("both have gone", || {
+        !a.node.alerts().is_raised(key) && a.node.metric_table().thresholds().is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn series_are_exported_with_valid_labels_to_those_who_may_see_their_topic() {
+    let server = server(Policy::closed()).await;
+    let mut reporter = server.client_with(&grant(&["metrics:*"], &[])).await;
+    let body = json!({"component": "emitter", "metrics": {"lag": 7, "job": "a\"b", "http.route": "/", "9": "x"}});
+    assert_eq!(
+        reporter
+            .call(&format!("POST /v1/broadcast/metrics {body}"))
+            .await
+            .status,
+        200
+    );
+    let labels =
+        r#"{metric="lag",component="emitter",host="a",topic="emitter",http_route="/",label_9="x",label_job="a\"b"}"#;
+    let denied = Grant {
+        deny_subscribe: permissions(&["metrics:emitter"]),
+        ..looking()
+    };
+    for (may, is_shown) in [(looking(), true), (denied, false)] {
+        let text = server.client_with(&may).await.get("/metrics").await.body;
+        for sample in [
+            format!("value{labels} 7\n"),
+            format!("last_report_timestamp_seconds{labels} "),
+        ] {
+            assert_eq!(
+                text.contains(&format!("bellwether_series_{sample}")),
+                is_shown,
+                "{text}"
+            );
+        }
+    }
 }
