@@ -76,7 +76,7 @@ async fn prometheus_scrapes_each_number_of_a_broadcast_with_its_labels_and_its_t
         return;
     };
     let lab = Lab::default();
-    let node = lab.node("a").start().await;
+    let node = lab.node("a").with_integration().start().await;
     let numbers = json!({"operations_count": 1000, "stores_count": 2, "duration_ms": 250, "success_count": 995, "error_count": 5});
     let odd = json!({"value": 1, "job": "a\"\\\n", "größe": "ü", "a.b": "1", "a-b": "2", "__name__": "x"});
     for (component, metrics) in [("persistence", &numbers), ("odd", &odd)] {
