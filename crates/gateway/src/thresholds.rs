@@ -180,7 +180,10 @@ fn parse(id: String, rule: Value, is_for_mesh: bool) -> Result<Threshold, Refusa
         return Err(Refusal::violation(Violation::InvalidFields, &["id"], words));
     }
     let invalid = |err: serde_json::Error| {
-        let words = format!("this is not a valid threshold: {}", without_middle(err));
+        let mut words = format!("this is not a valid threshold: {}", without_middle(&err));
+        if err.to_string().starts_with("unknown field") {
+            words += &format!(", `labels`, `scope`, `{}`", REACH.join("`, `"));
+        }
         Refusal::violation(Violation::InvalidPayload, &[], words)
     };
     let labels = Option::deserialize(rule.remove("labels").unwrap_or_default()).map_err(|_| {

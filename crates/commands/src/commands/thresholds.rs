@@ -207,7 +207,7 @@ fn print(thresholds: &[Value]) -> Result<(), Failure> {
 /// Says where a threshold has no effect.
 fn warn_of(threshold: &Value) {
     let id = threshold["id"].as_str().unwrap_or_default();
-    if threshold["series"] == 0 && threshold["enabled"] == true {
+    if threshold["series"] == 0 && threshold["enabled"] == true && threshold["missing"][0].is_null() {
         print_warnings([format!(
             "`{id}` matches no series so far; `bellwether metrics` has their names and labels"
         )]);
