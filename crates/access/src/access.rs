@@ -1,5 +1,6 @@
 //! The access policy of a running node.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,9 +30,19 @@ struct Inner {
     /// The version of `active_policy`. Read for every permission check, and so without the lock.
     version: AtomicU64,
     revoked: RwLock<Arc<Revoked>>,
+    blocked: RwLock<Option<IsBlocked>>,
     accounts: Accounts,
     refusals: Refusals,
     tokens_in_use: TokensInUse,
+}
+
+/// Says whether a name is blocked. The node has the list, so a block holds from the moment at which it arrives.
+struct IsBlocked(Box<dyn Fn(&str) -> bool + Send + Sync>);
+
+impl fmt::Debug for IsBlocked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("IsBlocked")
+    }
 }
 
 /// Credentials that a client presents.
@@ -69,6 +80,7 @@ impl Access {
             version: AtomicU64::new(active_policy.version),
             active_policy: RwLock::new(Arc::new(active_policy)),
             revoked: RwLock::default(),
+            blocked: RwLock::default(),
             accounts: Accounts::default(),
             refusals: Refusals::default(),
             tokens_in_use: TokensInUse::default(),
@@ -139,6 +151,21 @@ impl Access {
         current.len()
     }
 
+    /// Refuses the principals whose names are blocked. Their open sessions end at the next [check](Caller::check).
+    pub fn block_where(&self, is_blocked: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        *self.inner.blocked.write() = Some(IsBlocked(Box::new(is_blocked)));
+    }
+
+    pub(crate) fn is_blocked(&self, name: &str) -> bool {
+        name != ANONYMOUS
+            && self
+                .inner
+                .blocked
+                .read()
+                .as_ref()
+                .is_some_and(|blocked| blocked.0(name))
+    }
+
     /// The refusals that are due to be logged or published, as each report indicates. `now` is any monotonic clock.
     /// Call this from one task, every few seconds.
     pub fn take_refusals(&self, now: Duration) -> Vec<RefusalReport> {
@@ -153,14 +180,16 @@ impl Access {
     /// The tokens that clients have used within the last day, the first to expire first. Tokens made for less than a
     /// week are left out.
     pub fn tokens_in_use(&self, now: Timestamp) -> Vec<TokenInUse> {
-        self.inner.tokens_in_use.all(now)
+        let mut tokens = self.inner.tokens_in_use.all(now);
+        tokens.retain(|token| !self.is_blocked(&token.principal));
+        tokens
     }
 
     /// The valid tokens that clients have used within the last day, with their keys. A token is left out once its principal
     /// has gone on with a token of another key.
     pub fn tokens_of_keys(&self, now: Timestamp) -> Vec<TokenOfKey> {
         let (mut tokens, revoked) = (self.inner.tokens_in_use.with_keys(now), self.inner.revoked.read());
-        tokens.retain(|token| !revoked.contains(&token.id));
+        tokens.retain(|token| !revoked.contains(&token.id) && !self.is_blocked(&token.principal));
         tokens
     }
 
@@ -170,10 +199,31 @@ impl Access {
     /// [`AuthenticateError`] if the credentials are missing, invalid, or no longer valid.
     pub fn authenticate(&self, credentials: Credentials<'_>, now: Timestamp) -> Result<Caller, AuthenticateError> {
         let active_policy = self.active_policy();
-        let verified = active_policy.verify(credentials);
+        self.admit(&active_policy, active_policy.verify(credentials), now)
+    }
+
+    /// Authenticates a client that must have a token, whatever the policy. Its rights apply even if the policy is open.
+    ///
+    /// # Errors
+    /// [`AuthenticateError`] if the token is missing, invalid, or no longer valid.
+    pub fn require_token(&self, token: Option<&str>, now: Timestamp) -> Result<Caller, AuthenticateError> {
+        let active_policy = self.active_policy();
+        let verified = token
+            .ok_or(AuthenticateError::Missing)
+            .and_then(|token| active_policy.verify_token(token));
+        self.admit(&active_policy, verified.map(Presented::RequiredToken), now)
+    }
+
+    fn admit(
+        &self,
+        active_policy: &ActivePolicy,
+        verified: Result<Presented, AuthenticateError>,
+        now: Timestamp,
+    ) -> Result<Caller, AuthenticateError> {
         let presented = verified.map_err(|err| self.count_auth_error(err, &ANONYMOUS.into()))?;
         let resolved = self.check_token(&presented, now);
         match resolved.and_then(|()| active_policy.resolve(&presented)) {
+            Ok((name, _)) if self.is_blocked(&name) => Err(self.count_auth_error(AuthenticateError::Blocked, &name)),
             Ok((name, rights)) => Ok(Caller::new(self, name, presented, (active_policy.version, Ok(rights)))),
             Err(err) => Err(self.count_auth_error(err, &presented.name())),
         }
@@ -181,7 +231,7 @@ impl Access {
 
     /// Checks that a client's token, if it has one, has neither expired nor was revoked.
     pub(crate) fn check_token(&self, presented: &Presented, now: Timestamp) -> Result<(), AuthenticateError> {
-        let Presented::Token(token) = presented else {
+        let Some(token) = presented.token() else {
             return Ok(());
         };
         let revoked = self.inner.revoked.read();
@@ -232,6 +282,9 @@ pub enum AuthenticateError {
     /// verified.
     #[error("the access policy of this node has changed; connect and authenticate again")]
     Changed,
+    /// The name of the principal is blocked.
+    #[error("the name of this client is blocked")]
+    Blocked,
 }
 
 #[cfg(test)]

@@ -55,6 +55,8 @@ pub(crate) enum Presented {
         gid: u32,
     },
     Token(Arc<VerifiedToken>),
+    /// A token whose rights apply even if the policy is open.
+    RequiredToken(Arc<VerifiedToken>),
     /// A token that was not verified, because every client could do everything.
     UnverifiedToken,
 }
@@ -62,9 +64,14 @@ pub(crate) enum Presented {
 impl Presented {
     /// The name in a verified token. All other clients are anonymous until the policy gives them a name.
     pub(crate) fn name(&self) -> Arc<str> {
+        self.token()
+            .map_or_else(|| ANONYMOUS.into(), |token| Arc::clone(&token.name))
+    }
+
+    pub(crate) fn token(&self) -> Option<&VerifiedToken> {
         match self {
-            Self::Token(token) => Arc::clone(&token.name),
-            Self::Nothing | Self::Peer { .. } | Self::UnverifiedToken => ANONYMOUS.into(),
+            Self::Token(token) | Self::RequiredToken(token) => Some(token),
+            Self::Nothing | Self::Peer { .. } | Self::UnverifiedToken => None,
         }
     }
 }
@@ -136,14 +143,14 @@ impl ActivePolicy {
     /// Resolves credentials to a principal and its permissions.
     pub(crate) fn resolve(&self, presented: &Presented) -> Result<(Arc<str>, Rights), AuthenticateError> {
         let (name, rules, limits) = match (&self.closed, presented) {
-            (None, _) => (ANONYMOUS, None, self.limits),
-            (Some(_), Presented::Token(token)) => {
+            (Some(_), Presented::Token(token)) | (_, Presented::RequiredToken(token)) => {
                 let keys = self.keys.as_ref().ok_or(AuthenticateError::NoSecret)?;
                 if !keys.contains(token.key) {
                     return Err(AuthenticateError::Invalid);
                 }
                 return Ok((Arc::clone(&token.name), token.rights.clone()));
             }
+            (None, _) => (ANONYMOUS, None, self.limits),
             (Some(_), Presented::UnverifiedToken) => return Err(AuthenticateError::Changed),
             (Some(closed), presented) => match closed.principal_of(presented) {
                 Some((rules, principal)) => (&*principal.name, Some(rules), principal.limits.over(&self.limits)),
@@ -160,11 +167,11 @@ impl ActivePolicy {
     /// The permissions of a client with an open session, which was called `name` when the session began. A client that
     /// would be another principal now must authenticate again, because its usage counts under its name.
     pub(crate) fn resolve_again(&self, presented: &Presented, name: &str) -> Result<Rights, AuthenticateError> {
+        // The cached rules of a token come from another policy.
+        let anew = |token: &VerifiedToken| Arc::new(self.evaluate_claims(&token.claims, token.key));
         let (current_name, rights) = match presented {
-            // The cached rules come from another policy.
-            Presented::Token(token) => self.resolve(&Presented::Token(Arc::new(
-                self.evaluate_claims(&token.claims, token.key),
-            )))?,
+            Presented::Token(token) => self.resolve(&Presented::Token(anew(token)))?,
+            Presented::RequiredToken(token) => self.resolve(&Presented::RequiredToken(anew(token)))?,
             presented => self.resolve(presented)?,
         };
         match self.is_open() || *current_name == *name {
@@ -174,7 +181,7 @@ impl ActivePolicy {
     }
 
     /// Verifies the tag each time, but evaluates the claims only once.
-    fn verify_token(&self, text: &str) -> Result<Arc<VerifiedToken>, AuthenticateError> {
+    pub(crate) fn verify_token(&self, text: &str) -> Result<Arc<VerifiedToken>, AuthenticateError> {
         let keys = self.keys.as_ref().ok_or(AuthenticateError::NoSecret)?;
         let (parts, key) = keys.verify_tag(text).map_err(|_| AuthenticateError::Invalid)?;
         let mut tokens = self.tokens.lock();
@@ -202,7 +209,7 @@ impl ActivePolicy {
         VerifiedToken {
             name: claims.name.as_str().into(),
             rights: Rights {
-                rules: (!self.is_open()).then(|| Arc::new(Rules::new(&grant))),
+                rules: Some(Arc::new(Rules::new(&grant))),
                 limits,
             },
             claims: claims.clone(),

@@ -14,6 +14,7 @@ use crate::active_policy::{Presented, Rights};
 use crate::coverage::Coverage;
 use crate::denied::{Action, Denied};
 use crate::limits::{LimitExceeded, Limits};
+use crate::role::SILENCES;
 use crate::rules::{AccessRequest, Rules};
 use crate::session::Session;
 
@@ -71,14 +72,27 @@ impl Caller {
         &self.0.name
     }
 
-    /// Checks that the caller is still served: its token is neither expired nor revoked, and the policy serves it under
-    /// the same name. A listener calls this at least twice a second while a session is open, and ends the session with
-    /// its protocol's own error.
+    /// The name in the caller's token. `None` without a token, or if the token was not verified.
+    pub fn token_name(&self) -> Option<&str> {
+        self.0.presented.token().map(|token| token.claims.name.as_str())
+    }
+
+    /// Whether the caller's name has been blocked since it was authenticated.
+    pub fn is_blocked(&self) -> bool {
+        self.0.access.is_blocked(self.name())
+    }
+
+    /// Checks that the caller is still served: its token is neither expired nor revoked, its name is not blocked, and the
+    /// policy serves it under the same name. A listener calls this at least twice a second while a session is open, and
+    /// ends the session with its protocol's own error.
     ///
     /// # Errors
     /// [`AuthenticateError`]: why the session must end.
     pub fn check(&self, now: Timestamp) -> Result<(), AuthenticateError> {
         let Identity { access, name, .. } = &*self.0;
+        if self.is_blocked() {
+            return Err(access.count_auth_error(AuthenticateError::Blocked, name));
+        }
         let served = self
             .0
             .with_rights(|rights| rights.as_ref().map(drop).map_err(|err| *err));
@@ -299,6 +313,18 @@ impl Caller {
     /// Whether the caller has the permission `administer`, where others may do less. This counts no refusal.
     pub fn has_administer_permission(&self) -> bool {
         self.evaluate(AccessRequest::Administer).is_some()
+    }
+
+    /// Whether the caller may publish to a topic. Unlike [`may_publish`](Self::may_publish), this counts no refusal.
+    pub fn has_topic_permission(&self, instance: Instance, topic: &str) -> bool {
+        self.evaluate(AccessRequest::Publish(instance, topic)).is_some()
+    }
+
+    /// Whether the caller may add and end silences: by `administer_endpoints`, or by the permission to publish to
+    /// `alerts:$silences`. This counts no refusal.
+    pub fn has_silence_permission(&self) -> bool {
+        self.evaluate(AccessRequest::AdministerEndpoints).is_some()
+            || self.has_topic_permission(Instance::Alerts, SILENCES)
     }
 
     /// Whether the caller may see members, instances, subscribers, alerts and metrics.

@@ -38,6 +38,7 @@ mod policy_watch;
 pub mod rate_limiter;
 mod refusals;
 mod revoked;
+mod role;
 mod rules;
 mod session;
 mod token;
@@ -54,6 +55,7 @@ pub use self::policy::{ANONYMOUS, AnonymousRight, AnonymousRightError, Policy, P
 pub use self::policy_watch::PolicyWatch;
 pub use self::refusals::{Refusal, RefusalReport};
 pub use self::revoked::{Revoked, RevokedError};
+pub use self::role::Role;
 pub use self::rules::{AccessRequest, Grant, Rules};
 pub use self::session::{Permit, Session};
 pub use self::token::{MAX_TOKEN_BYTES, TOKEN_PREFIX, TokenError, TokenKeys};

@@ -50,7 +50,7 @@ impl From<AuthenticateError> for Refusal {
             AuthenticateError::Missing | AuthenticateError::Changed => Self::Unauthenticated,
             AuthenticateError::Invalid | AuthenticateError::NoSecret => Self::InvalidToken,
             AuthenticateError::Expired => Self::ExpiredToken,
-            AuthenticateError::Revoked => Self::RevokedToken,
+            AuthenticateError::Revoked | AuthenticateError::Blocked => Self::RevokedToken,
         }
     }
 }
