@@ -4,6 +4,8 @@ mod collection;
 mod file;
 mod keeper;
 pub(crate) mod silences;
+#[doc(hidden)]
+pub mod team;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -264,6 +266,14 @@ impl Alerts {
     /// The silences of the mesh.
     pub fn silences(&self) -> Silences {
         Silences {
+            node: self.node.clone(),
+        }
+    }
+
+    /// The blocked names and the team listeners of the mesh.
+    #[doc(hidden)]
+    pub fn team(&self) -> team::Team {
+        team::Team {
             node: self.node.clone(),
         }
     }

@@ -15,6 +15,7 @@ pub(crate) use self::profiles::OwnProfile;
 pub(crate) use self::records::Records;
 pub(super) use self::verdicts::{Escalations, MergedHosts};
 use crate::alerts::AlertsPart;
+use crate::alerts::team::remove_former_urls;
 use crate::audit::Change;
 use crate::context::LivingMembers;
 use crate::rules::silences::{SilenceError, admit, outdated};
@@ -143,6 +144,7 @@ async fn prune(node: AlertsPart) {
                 changed
             });
             node.uses.publish(changed, &node);
+            node.uses.publish(remove_former_urls(&node), &node);
         }
     }
 }

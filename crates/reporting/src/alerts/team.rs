@@ -1,0 +1,177 @@
+//! What all nodes know for the people who share a mesh: which names are blocked, and the URLs of the team listeners. Both
+//! are kept with the silences.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bellwether_mesh::records::register::Record;
+use bellwether_mesh::{MemberState, Mesh, RegisterState};
+use bellwether_message::{Epoch, NodeId, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::alerts::AlertsPart;
+use crate::audit::Change;
+
+/// Maximum number of blocked names. A node refuses further names; each side of a cut counts its own.
+const MAX_BLOCKED: usize = 1_000;
+/// How often a node checks that its URL is still on record. Another node removes it if the host is forgotten.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(10);
+/// First parts of the keys.
+const BLOCKED: &str = "blocked/";
+const URLS: &str = "team_url/";
+/// Type of the resource on `audit`.
+const PRINCIPAL: &str = "principal";
+
+/// The blocked names and the team listeners of the mesh. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Team {
+    pub(super) node: AlertsPart,
+}
+
+/// A name whose clients no node serves.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BlockedName {
+    name: String,
+    blocked_by: String,
+    blocked_at: Timestamp,
+}
+
+/// How far a block, or its end, has come.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BlockChange {
+    /// The nodes that have not confirmed that it is on their disks.
+    pub missing: Vec<NodeId>,
+    /// The nodes of releases that know no blocks.
+    pub earlier_nodes: Vec<NodeId>,
+}
+
+/// Why a block was not made or lifted. Nothing has changed.
+#[derive(Debug, thiserror::Error)]
+pub enum BlockError {
+    /// The maximum number of names is blocked.
+    #[error("{MAX_BLOCKED} names are blocked already, which is the limit; unblock a name whose tokens have expired")]
+    TooMany,
+    /// As far as the node knows, the name has never been blocked.
+    #[error("this node knows no block of that name; `bellwether token blocked` lists the names")]
+    Unknown,
+}
+
+/// The URL of a team listener. It holds for one epoch, since the node may start again without that listener.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Announced {
+    url: String,
+    epoch: Epoch,
+}
+
+impl Team {
+    /// The blocked names, in alphabetical order.
+    pub fn blocked(&self) -> Vec<BlockedName> {
+        let all = self.node.uses.read().register().all(BLOCKED);
+        all.into_iter().map(|(_, blocked)| blocked).collect()
+    }
+
+    /// Returns a function that says whether a name is blocked at the time of its call. A block that this release cannot
+    /// read counts, too.
+    pub fn block_check(&self) -> impl Fn(&str) -> bool + Send + Sync + use<> {
+        let records = self.node.uses.clone();
+        move |name| {
+            let known = records.read();
+            let record = known.register().record(&format!("{BLOCKED}{name}"));
+            record.is_some_and(|record| record.value.is_some())
+        }
+    }
+
+    /// Blocks a name, and waits for up to 2 s until the running nodes have stored that. A blocked name is blocked anew,
+    /// which overrides an earlier lifting on the other side of a cut.
+    ///
+    /// # Errors
+    /// [`BlockError::TooMany`].
+    pub async fn block(&self, name: &str, by: &str) -> Result<BlockChange, BlockError> {
+        let blocked = self.blocked();
+        if blocked.len() >= MAX_BLOCKED && blocked.iter().all(|other| other.name != name) {
+            return Err(BlockError::TooMany);
+        }
+        let block = BlockedName {
+            name: name.to_owned(),
+            blocked_by: by.to_owned(),
+            blocked_at: self.node.now(),
+        };
+        self.change(name, Some(json!(block)), by).await
+    }
+
+    /// Lifts a block, and waits like [`block`](Self::block).
+    ///
+    /// # Errors
+    /// [`BlockError::Unknown`].
+    pub async fn unblock(&self, name: &str, by: &str) -> Result<BlockChange, BlockError> {
+        self.change(name, None, by).await
+    }
+
+    async fn change(&self, name: &str, block: Option<Value>, by: &str) -> Result<BlockChange, BlockError> {
+        let (node, action) = (&self.node, if block.is_some() { "block" } else { "unblock" });
+        let record = node
+            .uses
+            .put(&format!("{BLOCKED}{name}"), block, node)
+            .ok_or(BlockError::Unknown)?;
+        node.audit(by, Change::new(PRINCIPAL, name, action));
+        // The client may go before all nodes are asked.
+        node.uses.publish(vec![record.clone()], node);
+        let unconfirmed = node.uses.enforce(record, node).await;
+        Ok(BlockChange {
+            missing: unconfirmed.missing,
+            earlier_nodes: unconfirmed.earlier,
+        })
+    }
+
+    /// Tells all nodes the URL of this node's team listener, for as long as the future is polled.
+    pub async fn announce(&self, url: String) -> Infallible {
+        let node = &self.node;
+        let (key, own) = (
+            format!("{URLS}{}", node.id()),
+            Announced {
+                url,
+                epoch: node.epoch(),
+            },
+        );
+        let mut ticks = node.interval(ANNOUNCE_EVERY);
+        loop {
+            let known: Option<Announced> = node.uses.read().register().get(&key);
+            if known.as_ref() != Some(&own) {
+                node.uses
+                    .publish(Vec::from_iter(node.uses.put(&key, Some(json!(own)), node)), node);
+            }
+            ticks.tick().await;
+        }
+    }
+
+    /// The running nodes that have a team listener, with its URL, in the order of their names.
+    pub fn urls(&self) -> Vec<(NodeId, String)> {
+        let members = self.node.members().into_iter();
+        let known = self.node.uses.read();
+        members
+            .filter(|member| matches!(member.state, MemberState::Own | MemberState::Alive))
+            .filter_map(|member| {
+                let announced: Announced = known.register().get(&format!("{URLS}{}", member.node))?;
+                (announced.epoch == member.epoch).then_some((member.node, announced.url))
+            })
+            .collect()
+    }
+}
+
+/// Removes the URLs of the hosts that are no members any more. Returns the changed records.
+pub(super) fn remove_former_urls(node: &AlertsPart) -> Vec<Record> {
+    let mut hosts = node.uses.read().register().all::<Value>(URLS);
+    for member in node
+        .mesh()
+        .into_iter()
+        .flat_map(Mesh::others)
+        .chain([node.id().clone()])
+    {
+        hosts.retain(|(host, _)| host != member.as_str());
+    }
+    hosts
+        .iter()
+        .filter_map(|(host, _)| node.uses.put(&format!("{URLS}{host}"), None, node))
+        .collect()
+}
