@@ -144,7 +144,7 @@ impl OnCall {
             for_client(Request::of(
                 &sending.routed,
                 sending.node.cluster(),
-                notices,
+                &notice::with_stories(notices, &sending.node.alerts().team().urls()),
                 id,
                 sent_at,
             ))

@@ -88,7 +88,7 @@ fn requests(node: &Node, name: &EndpointName, routed: &Routed) -> Result<Vec<(He
             raised_at: now,
             acknowledged_by: None,
         };
-        let mut notices = [Notice::new(Event::Trigger, incident)];
+        let mut notices = notice::with_stories(&[Notice::new(Event::Trigger, incident)], &node.alerts().team().urls());
         let requests = [Event::Trigger, Event::Resolve].into_iter().map(|event| {
             let id = rand::random();
             notices[0].event = event;

@@ -4,6 +4,7 @@ mod alertmanager;
 mod chat;
 mod mail;
 mod page;
+mod story;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
 
 pub(crate) use self::alertmanager::add_labels;
 use self::chat::{Row, SLACK};
+pub(crate) use self::story::with_stories;
 use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::pace::Outcome;
 use crate::rules::received::name_in;
@@ -185,12 +187,13 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
             let runbook = incident.context.get(ANNOTATIONS).and_then(|all| all.get("runbook_url"));
             let links = [("Runbook", runbook), ("Source", incident.context.get(GENERATOR_URL))].into_iter();
             let links = links.filter_map(|(text, url)| Some(json!({"text": text, "href": link(url)?})));
+            let story = incident.story().map(|url| json!({"text": "Story", "href": url}));
             return json!({
                 "routing_key": routing_key,
                 "event_action": "trigger",
                 "dedup_key": dedup_key,
                 "client": "Bellwether",
-                "links": Vec::from_iter(links),
+                "links": Vec::from_iter(links.chain(story)),
                 "payload": {
                     "summary": summary,
                     "source": incident.node,

@@ -21,6 +21,8 @@ const UPDATED: &str = "$bw:updated";
 const THREAD: &str = "$bw:thread";
 /// Present in the end of an incident whose problem goes on in another incident.
 const REPLACED: &str = "$bw:replaced";
+/// The link to the story. Only in the copy of a notice that is being sent, since the linked node may stop.
+const STORY: &str = "$bw:story";
 
 /// The mail that has opened an incident.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,6 +50,15 @@ impl Incident {
 
     pub(crate) fn is_replaced(&self) -> bool {
         self.context.contains_key(REPLACED)
+    }
+
+    pub(crate) fn set_story(&mut self, link: Option<String>) {
+        self.context.remove(STORY);
+        self.context.extend(link.map(|link| (STORY.to_owned(), link.into())));
+    }
+
+    pub(crate) fn story(&self) -> Option<&str> {
+        self.context.get(STORY)?.as_str()
     }
 
     /// False if the title may have lost its end.
@@ -203,7 +214,7 @@ fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    [FAILING, UPDATED, THREAD, REPLACED].contains(&name)
+    [FAILING, UPDATED, THREAD, REPLACED, STORY].contains(&name)
 }
 
 fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {

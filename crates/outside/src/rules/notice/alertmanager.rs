@@ -48,6 +48,7 @@ pub(super) fn alert(Notice { event, incident }: &Notice, cluster: &str, now: Tim
     if let Some(by) = &incident.acknowledged_by {
         annotations.insert("acknowledged_by".to_owned(), by.clone());
     }
+    annotations.extend(incident.story().map(|url| ("story_url".to_owned(), url.to_owned())));
     let mut alert = BTreeMap::from([
         ("labels", json!(labels)),
         ("annotations", json!(annotations)),
@@ -62,7 +63,8 @@ pub(super) fn alert(Notice { event, incident }: &Notice, cluster: &str, now: Tim
             }),
         ),
     ]);
-    alert.extend(link(incident.context.get(GENERATOR_URL)).map(|url| ("generatorURL", url.into())));
+    let source = link(incident.context.get(GENERATOR_URL)).or(incident.story());
+    alert.extend(source.map(|url| ("generatorURL", url.into())));
     json!(alert)
 }
 

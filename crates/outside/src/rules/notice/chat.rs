@@ -9,7 +9,7 @@ use bellwether_message::Severity;
 use serde_json::{Value, json};
 
 use super::page::{self, Escape};
-use super::{Rate, Request};
+use super::{Rate, Request, story};
 use crate::rules::Kind;
 use crate::rules::endpoint::{ChannelKind, Routed};
 use crate::rules::incident::{Event, Notice};
@@ -35,7 +35,7 @@ pub(super) const SLACK: Row = Row {
     rate: Rate::new(10, 1100),
     bytes: 16_000,
     escape: for_slack,
-    request: |text, _, _| Request::json(&slack(text)),
+    request: |text, _, _| Request::json(&slack(&with_slack_links(text))),
     wait_at: None,
     wrong_token: &[],
 };
@@ -43,6 +43,7 @@ pub(super) const SLACK: Row = Row {
 /// Mattermost ignores `mrkdwn`, and Slack would show the backslashes.
 const MATTERMOST: Row = Row {
     escape: |line| for_slack(&without_markdown(line)),
+    request: |text, _, _| Request::json(&slack(text)),
     ..SLACK
 };
 
@@ -122,6 +123,15 @@ pub(super) fn slack(text: &str) -> Value {
     json!({"text": text, "mrkdwn": false, "parse": "none", "unfurl_links": false, "unfurl_media": false})
 }
 
+/// With `parse` off, Slack links only an address in angle brackets.
+fn with_slack_links(text: &str) -> String {
+    let lines = text.lines().map(|line| match line.strip_prefix(story::LABEL) {
+        Some(url) => format!("{}<{}>", story::LABEL, url.replace('&', "&amp;")),
+        None => line.to_owned(),
+    });
+    Vec::from_iter(lines).join("\n")
+}
+
 fn ntfy(text: &str, routed: &Routed, notices: &[Notice]) -> Request {
     // From 4 on, a phone rings long. With 2, it stays silent.
     let priority = |notice: &Notice| match notice.incident.severity {
@@ -159,8 +169,12 @@ fn telegram(text: &str, routed: &Routed, _: &[Notice]) -> Request {
 /// An Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
 fn teams(text: &str, _: &Routed, _: &[Notice]) -> Request {
     let lines = text.split("\n\n").flat_map(|notice| notice.lines().enumerate());
-    let blocks = lines.map(|(index, line)| match index {
-        0 => json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": line, "weight": "bolder"}]}),
+    let blocks = lines.map(|(index, line)| match (index, line.strip_prefix(story::LABEL)) {
+        (_, Some(url)) => {
+            let open = json!({"type": "Action.OpenUrl", "url": url});
+            json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": "Story", "selectAction": open}]})
+        }
+        (0, _) => json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": line, "weight": "bolder"}]}),
         _ => json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": line}], "spacing": "none"}),
     });
     let card = json!({

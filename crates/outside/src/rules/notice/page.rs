@@ -6,7 +6,7 @@ use bellwether_problems::{Kind, Problem};
 use bellwether_text::shortened;
 use serde_json::Value;
 
-use super::{ANNOTATIONS, TEST_KEY, listed};
+use super::{ANNOTATIONS, TEST_KEY, listed, story};
 use crate::rules::incident::{Event, Incident, Notice};
 
 /// The fields in the context of a node's own alert that help a person. The other fields, such as epochs, are for programs.
@@ -67,6 +67,10 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
             Some("The problem is over.".to_owned()),
         ),
     };
+    let link = incident
+        .story()
+        .filter(|_| notice.is_page())
+        .and_then(|url| room.link(url));
     let mut lines = vec![room.cut(&first, 2), room.cut(&when_and_where(notice), 2)];
     match last {
         Some(last) => lines.push(room.cut(&last, 1)),
@@ -83,7 +87,7 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
             ]);
         }
     }
-    Vec::from_iter(lines.into_iter().flatten()).join("\n")
+    Vec::from_iter(lines.into_iter().flatten().chain(link)).join("\n")
 }
 
 /// People copy the command into a shell, and publishers may choose the id.
@@ -190,6 +194,17 @@ impl Room {
     fn whole(&mut self, line: &str) -> Option<String> {
         let (line, size) = self.escaped(line);
         self.bytes = self.bytes.checked_sub(size)?;
+        Some(line)
+    }
+
+    /// Takes up to half of the room for the line with a link. It is not escaped, which would break the link.
+    fn link(&mut self, url: &str) -> Option<String> {
+        let line = format!("{}{url}", story::LABEL);
+        let size = line.len() + r"\n".len();
+        if size > self.bytes / 2 {
+            return None;
+        }
+        self.bytes -= size;
         Some(line)
     }
 
