@@ -289,6 +289,8 @@ impl Config {
             missing("seeds", "asks to join other nodes")
         } else if !self.listen.ip().to_canonical().is_loopback() {
             missing("listen", "is open to other hosts")
+        } else if self.team_url.is_some() {
+            missing("team_url", "serves only the holders of tokens")
         } else {
             Ok(())
         }

@@ -269,6 +269,21 @@ layer! {
             range: within(0, 1 << 40, "bytes"),
             at_restart: true,
         };
+
+        /// URL at which people on other hosts reach this node, such as "https://web-1.example.com:7443", or "off". The
+        /// node listens at its port, with TLS, and serves only the holders of tokens there. Pages link to it.
+        team_url: String = "off" => team_url {
+            at_restart: true,
+            unset: "off",
+            flag: flag("team-url", "URL", "Also serve the holders of tokens on other hosts at `https://HOST:PORT` [default: off]"),
+        };
+
+        /// TLS certificate chain for `team_url` alone, a PEM file. Default: `tls_certificate`, or else team.pem in
+        /// data_dir, which the node makes.
+        team_certificate: PathBuf = "/etc/bellwether/team.pem" => team_tls { at_restart: true, unset: "none", };
+
+        /// Private key of `team_certificate`, a PEM file.
+        team_key: PathBuf = "/etc/bellwether/team.key" => team_tls { at_restart: true, unset: "none", };
     ]
 }
 

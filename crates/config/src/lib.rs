@@ -41,6 +41,7 @@ mod mesh_addresses;
 mod origin;
 mod secrets;
 mod show;
+mod team_url;
 #[doc(hidden)]
 pub mod thresholds;
 
@@ -83,6 +84,7 @@ pub use self::listeners::{DoorProblem, NatsAdvertise, TlsFiles, on_this_host};
 use self::mesh_addresses::Choices;
 pub use self::origin::{Origin, Origins, Setting};
 pub use self::secrets::{SecretSource, Secrets, read_secret_lines, refused_secret_mode};
+pub use self::team_url::TeamUrl;
 pub use self::thresholds::{ThresholdLayer, ThresholdProblem};
 
 /// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy` as one layer gave them.
@@ -152,6 +154,10 @@ pub struct Config {
     pub http_hosts: Vec<String>,
     /// Origins of web pages that may use this node, such as `http://localhost:5173`. Default none.
     pub http_origins: Vec<String>,
+    /// URL of the team listener of `bellwether start`, which always needs TLS and a token. Default `None`: there is none.
+    pub team_url: Option<TeamUrl>,
+    /// Certificate of the team listener. Default `None`: [`tls`](Self::tls), or else a certificate that the node makes.
+    pub team_tls: Option<TlsFiles>,
     /// Access control. Default `None`: every client may do everything.
     pub access: Option<AccessSettings>,
     /// Limits of each principal that has none of its own.
@@ -231,6 +237,8 @@ impl Config {
             insecure_doors: false,
             http_hosts: Vec::new(),
             http_origins: Vec::new(),
+            team_url: None,
+            team_tls: None,
             access: None,
             limits: Limits::default(),
             seeds: Vec::new(),

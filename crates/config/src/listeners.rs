@@ -7,7 +7,7 @@ use bellwether_protocol::address::{DEFAULT_PORT, of_localhost, with_port};
 use bellwether_text::excerpt;
 
 use super::address::{self, AddressProblem};
-use super::definition::{Held, Value};
+use super::definition::{Given, Held, Value};
 use super::error::ConfigError;
 use super::origin::{Origins, Setting};
 use super::{Config, DEFAULT_HTTP, Layer};
@@ -28,7 +28,7 @@ pub struct TlsFiles {
 impl Held for TlsFiles {
     fn value(&self, key: &str) -> Option<Value> {
         let file = match key {
-            "tls_key" => &self.key,
+            "tls_key" | "team_key" => &self.key,
             _ => &self.certificate,
         };
         Some(Value::Path(file.clone()))
@@ -89,6 +89,14 @@ pub enum DoorProblem {
          http://localhost:5173"
     )]
     Origin { given: String },
+    /// An invalid URL of the team listener.
+    #[error(
+        "`{given}` cannot be used: {why}; write the URL that browsers dial, such as https://web-1.example.com:7443"
+    )]
+    TeamUrl { given: String, why: &'static str },
+    /// Only one of the two TLS files of the team listener was given.
+    #[error("give `team_certificate` and `team_key` together")]
+    HalfTeamTls,
 }
 
 /// The keys of the listeners that a layer gives as `localhost`.
@@ -153,6 +161,22 @@ impl Config {
                 };
                 return Err(listener_error(origins.setting(given), DoorProblem::HalfTls { missing }));
             }
+        };
+        self.take_team_listener(layer, origins)
+    }
+
+    fn take_team_listener(&mut self, layer: &Layer, origins: &Origins) -> Result<(), ConfigError> {
+        let error = |key: &str, problem| listener_error(origins.setting(key), problem);
+        if let Some(Value::Text(text)) = layer.value("team_url")
+            && !text.eq_ignore_ascii_case("off")
+        {
+            self.team_url = Some(text.parse().map_err(|problem| error("team_url", problem))?);
+        }
+        self.team_tls = match (layer.value("team_certificate"), layer.value("team_key")) {
+            (Some(Value::Path(certificate)), Some(Value::Path(key))) => Some(TlsFiles { certificate, key }),
+            (None, None) => None,
+            (None, _) => return Err(error("team_key", DoorProblem::HalfTeamTls)),
+            _ => return Err(error("team_certificate", DoorProblem::HalfTeamTls)),
         };
         Ok(())
     }
@@ -221,7 +245,7 @@ fn is_origin(text: &str) -> bool {
     is_of_pages && address.map_or_else(|| is_host_name(host), |address| address.parse::<Ipv6Addr>().is_ok())
 }
 
-fn is_host_name(text: &str) -> bool {
+pub(super) fn is_host_name(text: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     text.bytes().all(allowed) && address::has_valid_lengths(text)
 }
