@@ -6,10 +6,11 @@ use crate::table::rows;
 
 /// The page with the table.
 pub const PAGE: &str = include_str!("../../crates/manual/reference/rights.md");
-const RIGHTS: [&str; 6] = [
+const RIGHTS: [&str; 7] = [
     "publish",
     "receive",
     "request",
+    "silence",
     "look",
     "administer",
     "administer_endpoints",
@@ -84,7 +85,11 @@ fn grant(has: impl Fn(&str) -> bool) -> Grant {
     };
     let all = &["*", "security:*", "audit:*"];
     Grant {
-        allow_publish: topics(&[(has("publish"), all), (has("request"), &[REQUESTS])]),
+        allow_publish: topics(&[
+            (has("publish"), all),
+            (has("silence"), &["alerts:$silences"]),
+            (has("request"), &[REQUESTS]),
+        ]),
         deny_publish: topics(&[(!has("request"), &[REQUESTS])]),
         allow_subscribe: topics(&[(has("receive"), all), (true, &["events:$nats:r"])]),
         deny_subscribe: Vec::new(),

@@ -172,6 +172,8 @@ reasons! {
     UnknownAlert 404 "unknown_alert"
     UnknownSilence 404 "unknown_silence"
     TooManySilences 409 "too_many_silences"
+    UnknownBlock 404 "unknown_block"
+    TooManyBlocks 409 "too_many_blocks"
     UnknownSubscription 404 "unknown_subscription"
     UnknownThreshold 404 "unknown_threshold"
     TooManyThresholds 409 "too_many_thresholds"

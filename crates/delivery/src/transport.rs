@@ -13,6 +13,8 @@ pub enum Transport {
     Tcp,
     /// TCP with TLS.
     Tls,
+    /// TCP with TLS, at the team listener. Only a token counts there, whatever the policy.
+    Team,
     /// A Unix socket, with the peer credentials that the kernel reports.
     Unix {
         /// User id of the client process.
@@ -28,20 +30,26 @@ impl Transport {
         match (token, self) {
             (Some(token), _) => Credentials::Token(token),
             (None, Self::Unix { uid, gid }) => Credentials::Peer { uid, gid },
-            (None, Self::Tcp | Self::Tls) => Credentials::Anonymous,
+            (None, Self::Tcp | Self::Tls | Self::Team) => Credentials::Anonymous,
         }
     }
 
-    /// Authenticates a client by these credentials. The error names the holder of a token that has expired or was
-    /// revoked.
+    /// Authenticates a client by these credentials. The error names the holder of a token that has expired, was
+    /// revoked or is blocked.
     ///
     /// # Errors
     /// [`Refusal`]
     pub fn authenticate(self, access: &Access, token: Option<&str>) -> Result<Caller, Refusal> {
-        let authenticated = access.authenticate(self.credentials(token), Timestamp::now());
+        let authenticated = match self {
+            Self::Team => access.require_token(token, Timestamp::now()),
+            _ => access.authenticate(self.credentials(token), Timestamp::now()),
+        };
         authenticated.map_err(|err| {
             // The signature was verified before, so the name is not forged.
-            let is_verified = matches!(err, AuthenticateError::Expired | AuthenticateError::Revoked);
+            let is_verified = matches!(
+                err,
+                AuthenticateError::Expired | AuthenticateError::Revoked | AuthenticateError::Blocked
+            );
             let claims = token.filter(|_| is_verified).map(Claims::read_unverified);
             let name = claims.and_then(|claims| Some(claims.ok()?.name));
             Refusal::unauthenticated(err, name.as_deref())

@@ -27,7 +27,7 @@ use crate::routes::list_routes;
 use crate::services::{hide_output, items};
 
 /// The topic of acknowledgements.
-const ACKNOWLEDGEMENTS: &str = "acknowledgements";
+pub(crate) const ACKNOWLEDGEMENTS: &str = "acknowledgements";
 
 list_routes! {
     /// The alerts of the mesh, most severe first
@@ -48,8 +48,9 @@ list_routes! {
     GET "/v1/alerts/{alert_id}" alert = one, errors BadQuery UnknownAlert;
 
     /// Acknowledge an alert on every node
+    /// Without `by`, the name in the client's token is taken.
     /// {alert_id} AlertId - id or key of the alert
-    /// body exactly {by: text (ops), note? resolution?: text|null}
+    /// body exactly {by?: text (ops), note? resolution?: text|null}
     /// 200 Alert - the acknowledged alert; after a resolution, `hint` says whether it can open again
     /// 202 {alert_id acknowledged_by: text, ack_note resolution: text|null, known: boolean} - published; this node does
     ///   not know the alert yet
@@ -150,7 +151,7 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     }
     let body = read_within(body, api.max_payload_bytes(Instance::Alerts)).await?;
     client.spend(body.len())?;
-    let ack = Acknowledgement::parse(parse_json(&body)?)?;
+    let ack = Acknowledgement::parse(parse_json(&body)?, client.token_name())?;
     let alerts = api.node.alerts();
     alerts.acknowledge(&alert_id, &ack.by, ack.note.as_deref(), ack.resolution.as_deref())?;
     api.node.all_stored(Instance::Alerts).await?;
@@ -228,8 +229,8 @@ struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    /// Parses `{"by","note","resolution"}`; the last two are optional. Null counts as missing.
-    fn parse(fields: Value) -> Result<Self, Refusal> {
+    /// Parses `{"by","note","resolution"}`; only `by` is needed, and only without a token. Null counts as missing.
+    fn parse(fields: Value, token_name: Option<&str>) -> Result<Self, Refusal> {
         let Value::Object(mut fields) = fields else {
             let words = "an acknowledgement is a JSON object such as {\"by\":\"ops\",\"note\":\"looking\"}";
             return Err(Refusal::violation(Violation::InvalidPayload, &[], words));
@@ -251,7 +252,7 @@ impl Acknowledgement {
             Some(Value::String(text)) => Some(text),
             _ => None,
         });
-        match by {
+        match by.or_else(|| token_name.map(str::to_owned)) {
             Some(by) if !by.trim().is_empty() => Ok(Self { by, note, resolution }),
             Some(_) => {
                 let words = "`by` must name the person who acknowledges the alert; it is empty";

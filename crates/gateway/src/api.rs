@@ -1,5 +1,7 @@
 //! The router, and the layers that every request passes through.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{Method, Uri};
@@ -31,9 +33,14 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) fn router(self, hosts: guard::OwnHosts, origins: guard::OtherOrigins) -> Router {
+    pub(crate) fn router(
+        self,
+        hosts: guard::OwnHosts,
+        team_host: Option<Arc<str>>,
+        origins: guard::OtherOrigins,
+    ) -> Router {
         let by = (self.access.clone(), self.node.clone());
-        let guard = move |request, next| guard::guard(hosts.clone(), origins.clone(), request, next);
+        let guard = move |request, next| guard::guard(hosts.clone(), team_host.clone(), origins.clone(), request, next);
         let authenticate = move |request, next| client::authenticate(by.clone(), request, next);
         let count = middleware::from_fn_with_state(body::Budget::default(), body::Budget::count);
         routes::router()

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::header::{USER_AGENT, WWW_AUTHENTICATE};
@@ -11,10 +12,13 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bellwether::Node;
 use bellwether::audit::Change;
-use bellwether_access::{Access, Caller, Credentials, LimitExceeded, Session};
+use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credentials, LimitExceeded, Session};
 use bellwether_delivery::{Reason, Refusal, Transport};
 
 use crate::credentials::take_token;
+
+/// How often a request that waits, such as for a job, checks whether its client is blocked.
+const BLOCK_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The authenticated client of a request. Handlers take it as an argument. Its session, and with it the usage that
 /// counts towards the client's limits, lasts as long as a handler keeps a clone.
@@ -38,6 +42,20 @@ impl Client {
     /// Counts one message against the client's limits. Fails if it exceeds them.
     pub(crate) fn spend(&self, payload_bytes: usize) -> Result<(), LimitExceeded> {
         self.session.spend(payload_bytes, self.node.uptime())
+    }
+
+    /// Checks the right to add and end silences.
+    pub(crate) fn may_silence(&self) -> Result<(), Refusal> {
+        if self.has_silence_permission() {
+            return Ok(());
+        }
+        self.may_administer_endpoints().map_err(|denied| {
+            let words = format!(
+                "`{}` may not silence alerts; that needs the role `operator`, or the permission `administer_endpoints`",
+                denied.principal
+            );
+            Refusal::new(Reason::Denied, words)
+        })
     }
 
     /// Records on `audit` what the client has done to a resource.
@@ -68,11 +86,11 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
     let is_open = OPEN_PATHS.contains(&request.uri().path());
     let token = match take_token(&mut request) {
         // An open node requires no credentials. A proxy may pass on credentials that it has requested for itself.
-        Err(_) if access.is_open() => Ok(None),
+        Err(_) if peer != Transport::Team && access.is_open() => Ok(None),
         token => token,
     };
     if is_open
-        && !access.serves_anonymous()
+        && (peer == Transport::Team || !access.serves_anonymous())
         && matches!(&token, Ok(token) if matches!(peer.credentials(token.as_deref()), Credentials::Anonymous))
     {
         // A health probe has no credentials and needs no permission, so it must not count as a refusal. The header tells
@@ -89,13 +107,27 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
     });
     match session {
         Ok(session) => {
-            let session = Arc::new(session);
+            // A client that blocks its own name still learns which nodes have missed that.
+            let is_watched = session.caller().name() != ANONYMOUS && !request.uri().path().starts_with("/v1/blocked/");
+            let (caller, session) = (session.caller().clone(), Arc::new(session));
             request.extensions_mut().insert(Client { session, node });
-            next.run(request).await
+            tokio::select! {
+                biased;
+                response = next.run(request) => response,
+                refusal = blocked(&caller), if is_watched => refusal.into_response(),
+            }
         }
         Err(_) if is_open => next.run(request).await,
         Err(err) => err.into_response(),
     }
+}
+
+/// Waits until the name of a client is blocked. Once an answer has begun, its stream watches that.
+async fn blocked(caller: &Caller) -> Refusal {
+    while !caller.is_blocked() {
+        tokio::time::sleep(BLOCK_CHECK_EVERY).await;
+    }
+    Refusal::unauthenticated(AuthenticateError::Blocked, Some(caller.name()))
 }
 
 /// Paths where programs publish and receive messages. All other paths are for probes and operators.

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::api::Api;
 use crate::control::Control;
 use crate::guard::{OtherOrigins, OwnHosts};
-use crate::listener::{AcceptedConnection, BoundListener, Listener, Tls};
+use crate::listener::{AcceptedConnection, BoundListener, Listener, TeamListener, Tls};
 use crate::mesh_view::KeptSnapshots;
 use crate::request_timer::IdleConnections;
 use crate::socket_file::{SocketError, SocketFile};
@@ -28,12 +28,16 @@ use crate::{circuit_breaker, connection};
 
 /// Time for open requests to finish once the gateway is stopped. After that their connections are closed.
 const STOP_WAIT: Duration = Duration::from_secs(2);
+/// Connections of the team listener without a request under way; further clients get only one request. They are counted
+/// apart, so that strangers cannot take the places of local programs.
+const TEAM_IDLE_CONNECTIONS: usize = 512;
 
 /// Bound listeners, not yet accepting clients.
 #[derive(Debug)]
 #[must_use = "clients wait until `serve` is called"]
 pub struct Gateway {
     listeners: Vec<BoundListener>,
+    team: Option<TeamListener>,
     max_idle: usize,
     hosts: OwnHosts,
     origins: OtherOrigins,
@@ -66,12 +70,21 @@ impl Gateway {
     /// [`SocketError`], whose message explains to users what to do.
     pub fn bind_socket(path: &Path) -> Result<Self, SocketError> {
         let (listener, file) = SocketFile::bind(path)?;
-        Ok(Self::new(BoundListener::Unix { listener, file }))
+        Ok(Self::new(vec![BoundListener::Unix { listener, file }]))
     }
 
-    fn new(listener: BoundListener) -> Self {
+    /// A gateway with only the team listener.
+    pub fn for_team(listener: TeamListener) -> Self {
         Self {
-            listeners: vec![listener],
+            team: Some(listener),
+            ..Self::new(Vec::new())
+        }
+    }
+
+    fn new(listeners: Vec<BoundListener>) -> Self {
+        Self {
+            listeners,
+            team: None,
             max_idle: DEFAULT_IDLE_CONNECTIONS,
             hosts: watch::channel(Arc::default()).1,
             origins: watch::channel(Arc::default()).1,
@@ -82,7 +95,7 @@ impl Gateway {
     }
 
     fn bind_tcp(addr: SocketAddr, tls: Option<Tls>) -> Result<Self, BindError> {
-        let bound = BoundListener::tcp(addr, tls);
+        let bound = BoundListener::tcp(addr, tls).map(|listener| vec![listener]);
         bound.map(Self::new).map_err(|source| match source.kind() {
             ErrorKind::AddrInUse => BindError::InUse(addr),
             ErrorKind::AddrNotAvailable => BindError::NotLocal(addr),
@@ -112,6 +125,7 @@ impl Gateway {
     /// Adds the listeners of another gateway. From then on, the limits of `self` apply to all of them together.
     pub fn merge(mut self, other: Self) -> Self {
         self.listeners.extend(other.listeners);
+        self.team = self.team.or(other.team);
         self
     }
 
@@ -190,6 +204,9 @@ impl Gateway {
         Box::pin(async move {
             let listeners: io::Result<Vec<Listener>> = self.listeners.into_iter().map(BoundListener::listen).collect();
             let listeners = listeners.map_err(ServeError)?;
+            let team_host = self.team.as_ref().map(|team| team.host.clone());
+            let team = self.team.map(TeamListener::listen).transpose().map_err(ServeError)?;
+            access.block_where(node.alerts().team().block_check());
             let api = Api {
                 node,
                 access: access.clone(),
@@ -199,15 +216,19 @@ impl Gateway {
                 dropped_log_lines: self.dropped_log_lines,
             };
             circuit_breaker::answer_nodes(&api.node);
-            let router = TowerToHyperService::new(api.router(self.hosts, self.origins));
-            let idle = Arc::new(IdleConnections::new(self.max_idle));
-            let serve = |client: AcceptedConnection, is_extra: bool| {
-                connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())
+            let router = TowerToHyperService::new(api.router(self.hosts, team_host, self.origins));
+            let serve_all = |protocol, listeners: Vec<Listener>, max_idle| {
+                let (router, stop, idle) = (router.clone(), &stop, Arc::new(IdleConnections::new(max_idle)));
+                let serve = move |client: AcceptedConnection, is_extra: bool| {
+                    connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())
+                };
+                let connections = Connections::new(protocol, access.clone(), max_idle);
+                connections.serve(listeners, Listener::poll_accept, serve, stop, STOP_WAIT)
             };
-            let connections = Connections::new("HTTP", access, self.max_idle);
-            connections
-                .serve(listeners, Listener::poll_accept, serve, &stop, STOP_WAIT)
-                .await;
+            tokio::join!(
+                serve_all("HTTP", listeners, self.max_idle),
+                serve_all("HTTP at team_url", Vec::from_iter(team), TEAM_IDLE_CONNECTIONS)
+            );
             Ok(())
         })
     }

@@ -36,19 +36,27 @@ pub(crate) type OwnHosts = watch::Receiver<Arc<[String]>>;
 /// Origins of the web pages that may use this node besides its own, from the configuration.
 pub(crate) type OtherOrigins = watch::Receiver<Arc<[String]>>;
 
-/// Middleware that passes a request on or rejects it.
-pub(crate) async fn guard(hosts: OwnHosts, origins: OtherOrigins, request: Request, next: Next) -> Response {
+/// Middleware that passes a request on or rejects it. `team_host` is a further name, for the team listener alone.
+pub(crate) async fn guard(
+    hosts: OwnHosts,
+    team_host: Option<Arc<str>>,
+    origins: OtherOrigins,
+    request: Request,
+    next: Next,
+) -> Response {
     // The request target may contain a host too, which then takes precedence over the header.
     let target = request.uri().authority().map(|authority| authority.as_str());
-    let own_port = match request.extensions().get::<Transport>() {
+    let transport = request.extensions().get::<Transport>().copied();
+    let team_host = team_host.filter(|_| transport == Some(Transport::Team));
+    let own_port = match transport {
         Some(Transport::Unix { .. }) => None,
         _ if target.is_none() && is_bare_probe(&request) => None,
-        Some(Transport::Tls) => Some(HTTPS_PORT),
+        Some(Transport::Tls | Transport::Team) => Some(HTTPS_PORT),
         Some(Transport::Tcp) | None => Some(HTTP_PORT),
     };
     let checked = own_port.map_or(Ok(None), |own_port| {
         let (headers, path) = (request.headers(), request.uri().path());
-        let host = own_host(headers, target, &hosts)?;
+        let host = own_host(headers, target, &hosts, team_host.as_deref())?;
         check_page(
             headers,
             path,
@@ -72,7 +80,12 @@ fn is_bare_probe(request: &Request) -> bool {
 }
 
 /// Checks `Host`, and returns it.
-fn own_host<'a>(headers: &'a HeaderMap, target: Option<&str>, hosts: &OwnHosts) -> Result<&'a str, Refusal> {
+fn own_host<'a>(
+    headers: &'a HeaderMap,
+    target: Option<&str>,
+    hosts: &OwnHosts,
+    team_host: Option<&str>,
+) -> Result<&'a str, Refusal> {
     let mut given = headers.get_all(HOST).iter();
     let (Some(host), None) = (given.next(), given.next()) else {
         return Err(Refusal::new(
@@ -81,7 +94,8 @@ fn own_host<'a>(headers: &'a HeaderMap, target: Option<&str>, hosts: &OwnHosts) 
         ));
     };
     let host = host.to_str().unwrap_or_default();
-    let is_own = |host: &str| is_own_host(host, hosts);
+    let is_of_team = |host: &str| split_port(host).is_some_and(|(name, _)| team_host == Some(name.as_str()));
+    let is_own = |host: &str| is_own_host(host, hosts) || is_of_team(host);
     if !is_own(host) || !target.is_none_or(is_own) {
         return Err(Refusal::new(
             Reason::BadHost,
@@ -322,7 +336,7 @@ mod tests {
             if let Some(origin) = origin {
                 headers.insert(ORIGIN, origin.parse().unwrap());
             }
-            let checked = own_host(&headers, None, &hosts).and_then(|host| {
+            let checked = own_host(&headers, None, &hosts, None).and_then(|host| {
                 let is_own = |origin: &str| is_same_origin(origin, host, &hosts, HTTPS_PORT);
                 check_page(&headers, "/", is_own, &own_hosts([]))
             });

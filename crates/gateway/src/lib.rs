@@ -61,6 +61,7 @@ mod later;
 mod services;
 mod subscription_health;
 mod subsystems;
+mod team;
 mod thresholds;
 
 mod catalogue;
@@ -81,6 +82,7 @@ mod views;
 
 pub use self::control::{Control, ControlRequest, Reloaded, Stage, Stop};
 pub use self::gateway::{BindError, Gateway, ServeError};
+pub use self::listener::TeamListener;
 pub use self::phoenix::check_channel_frame;
 pub use self::routes::openapi_document;
 pub use self::socket::check_socket_frames;

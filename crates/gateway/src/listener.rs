@@ -45,9 +45,21 @@ pub(crate) enum BoundListener {
     },
 }
 
+/// The bound listener for people on other hosts. It always has TLS, and serves only the holders of tokens.
+#[derive(Debug)]
+pub struct TeamListener {
+    /// The socket.
+    pub listener: std::net::TcpListener,
+    /// The name in its URL, which it accepts in the `Host` header.
+    pub host: Arc<str>,
+    /// Each new connection uses the current value.
+    pub tls: watch::Receiver<Arc<ServerConfig>>,
+}
+
 /// A listener that accepts clients.
 pub(crate) enum Listener {
     Tcp(TcpListener, Option<Tls>),
+    Team(TcpListener, Tls),
     /// The socket file is removed together with its listener.
     Unix(
         UnixListener,
@@ -58,6 +70,7 @@ pub(crate) enum Listener {
 /// An accepted connection, before the TLS handshake if there is one.
 pub(crate) enum AcceptedConnection {
     Tcp(TcpStream, SocketAddr, Option<TlsAcceptor>),
+    Team(TcpStream, SocketAddr, TlsAcceptor),
     Unix(UnixStream),
 }
 
@@ -83,6 +96,14 @@ impl BoundListener {
     }
 }
 
+impl TeamListener {
+    /// Registers the listener with the runtime.
+    pub(crate) fn listen(self) -> io::Result<Listener> {
+        self.listener.set_nonblocking(true)?;
+        Ok(Listener::Team(TcpListener::from_std(self.listener)?, self.tls))
+    }
+}
+
 impl Listener {
     pub(crate) fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<AcceptedConnection>> {
         match self {
@@ -90,6 +111,9 @@ impl Listener {
                 let tls = tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
                 AcceptedConnection::Tcp(stream, addr, tls)
             }),
+            Self::Team(listener, tls) => listener
+                .poll_accept(context)
+                .map_ok(|(stream, addr)| AcceptedConnection::Team(stream, addr, tls.borrow().clone().into())),
             Self::Unix(listener, _) => listener
                 .poll_accept(context)
                 .map_ok(|(stream, _)| AcceptedConnection::Unix(stream)),
@@ -105,11 +129,8 @@ impl AcceptedConnection {
                 prepare(&stream);
                 Ok((Box::new(stream), Transport::Tcp))
             }
-            Self::Tcp(stream, _, Some(tls)) => {
-                prepare(&stream);
-                let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??;
-                Ok((Box::new(stream), Transport::Tls))
-            }
+            Self::Tcp(stream, _, Some(tls)) => Ok((secure(stream, tls).await?, Transport::Tls)),
+            Self::Team(stream, _, tls) => Ok((secure(stream, tls).await?, Transport::Team)),
             Self::Unix(stream) => {
                 let credentials = stream.peer_cred()?;
                 let (uid, gid) = (credentials.uid(), credentials.gid());
@@ -121,13 +142,20 @@ impl AcceptedConnection {
     /// The client's address or user id, for the log.
     pub(crate) fn origin(&self) -> String {
         match self {
-            Self::Tcp(_, addr, _) => addr.to_string(),
+            Self::Tcp(_, addr, _) | Self::Team(_, addr, _) => addr.to_string(),
             Self::Unix(stream) => match stream.peer_cred() {
                 Ok(credentials) => format!("uid {}", credentials.uid()),
                 Err(_) => "unix".to_owned(),
             },
         }
     }
+}
+
+async fn secure(stream: TcpStream, tls: TlsAcceptor) -> io::Result<Box<dyn Stream>> {
+    prepare(&stream);
+    Ok(Box::new(
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??,
+    ))
 }
 
 /// Sets the socket options of an accepted connection.

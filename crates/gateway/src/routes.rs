@@ -27,8 +27,8 @@ use crate::request::accepts;
 use crate::{
     alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
     groups, integration, job_answer, later, mesh_view, metrics, otlp, probes, problems, processes, publish, services,
-    silences, socket, streams, subscribe, subscription_health, subsystems, thresholds, topics, typed_publish, views,
-    work,
+    silences, socket, streams, subscribe, subscription_health, subsystems, team, thresholds, topics, typed_publish,
+    views, work,
 };
 
 /// Version of the OpenAPI specification.
@@ -86,6 +86,7 @@ fn all() -> Vec<Route> {
         processes::routes(),
         backup::routes(),
         control::routes(),
+        team::routes(),
         endpoints::routes(),
         routes(),
     ];

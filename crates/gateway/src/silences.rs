@@ -33,7 +33,7 @@ list_routes! {
     /// An alert must match each field of `select`, and there one of the values. Tags are written NAME=VALUE.
     /// body exactly {select: Selector, for: text (30m), reason: text (deploy), starts_at?: time|null}
     /// 200 Silence - it holds at all nodes but the `missing`; `warnings` also name nodes that will not obey it
-    POST "/v1/silences" add_silence = add, needs AdministerEndpoints, errors BadQuery UnknownType TooManySilences;
+    POST "/v1/silences" add_silence = add, needs Silence, errors BadQuery UnknownType TooManySilences;
 
     /// End a silence; what still fails pages
     /// {id} text<16> (9f86d081884c7d65) - id of the silence
@@ -94,7 +94,7 @@ async fn add(Call { api, client, .. }: Call, body: Body) -> Result<Response, Ref
 }
 
 async fn end(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
-    client.may_administer_endpoints()?;
+    client.may_silence()?;
     let id = path_parameters(path)?;
     let change = api.node.alerts().silences().end(&id, client.name()).await;
     Ok(json(&change.map_err(|err| refusal(&err))?))

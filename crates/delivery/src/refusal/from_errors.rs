@@ -23,10 +23,11 @@ impl From<AuthenticateError> for Refusal {
 
 impl Refusal {
     /// The refusal of a client that is not authenticated. `name` is that in its token, if the token was verified.
-    pub(crate) fn unauthenticated(err: AuthenticateError, name: Option<&str>) -> Self {
+    pub fn unauthenticated(err: AuthenticateError, name: Option<&str>) -> Self {
         let words = match (err, name.map(str::escape_debug)) {
             (AuthenticateError::Expired, Some(name)) => format!("the token of `{name}` has expired"),
             (AuthenticateError::Revoked, Some(name)) => format!("the token of `{name}` was revoked"),
+            (AuthenticateError::Blocked, Some(name)) => format!("the name `{name}` is blocked"),
             (err, _) => return err.into(),
         };
         Self::new(Reason::Unauthenticated, words)

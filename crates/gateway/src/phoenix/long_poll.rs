@@ -80,6 +80,7 @@ pub(crate) async fn receive(
     Extension(handover): Extension<Handover>,
     Extension(peer): Extension<Transport>,
 ) -> Result<Response, PollError> {
+    check_listener(peer)?;
     params.check_version()?;
     if let Some(token) = session_token(&headers, &params) {
         return Ok(exchange(&opener, token, None).await);
@@ -102,8 +103,10 @@ pub(crate) async fn send(
     State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
+    Extension(peer): Extension<Transport>,
     body: Body,
 ) -> Result<Response, PollError> {
+    check_listener(peer)?;
     let Some(token) = session_token(&headers, &params) else {
         return Ok(response(ended(Ended { code: None })));
     };
@@ -118,6 +121,15 @@ pub(crate) async fn send(
         _ => err,
     })?;
     Ok(exchange(&opener, token, Some(&body)).await)
+}
+
+/// Only the first request of a session has an access token, and the session may be one of another listener.
+fn check_listener(peer: Transport) -> Result<(), Refusal> {
+    let words = "each request at `team_url` needs an access token, so there is no long polling; use a WebSocket";
+    match peer {
+        Transport::Team => Err(Refusal::new(Reason::Unauthenticated, words)),
+        _ => Ok(()),
+    }
 }
 
 /// Passes lines of a client to its session or, without any, the messages of the session to the client. Behind a load

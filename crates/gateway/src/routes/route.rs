@@ -74,6 +74,7 @@ pub(crate) struct Route {
 pub(crate) enum Need {
     Administer,
     AdministerEndpoints,
+    Silence,
     /// To publish somewhere. The handler checks each topic that the body names.
     Publish,
     /// To publish somewhere on `alerts`.
@@ -89,6 +90,7 @@ impl Need {
         Ok(match self {
             Self::Administer => client.may_administer(),
             Self::AdministerEndpoints => client.may_administer_endpoints(),
+            Self::Silence => return client.may_silence(),
             Self::Publish => client.may_publish_some(None),
             Self::PublishAlerts => client.may_publish_some(Some(Instance::Alerts)),
             Self::OfPath | Self::NoRight => Ok(()),

@@ -167,6 +167,11 @@ async fn no_operation_that_changes_something_lacks_a_record() {
         .expect(&end, &format!("silence {id} end"), r#""ended_by":[null,"web"]"#)
         .await;
 
+    for (request, action) in [("PUT /v1/blocked/ann", "block"), ("DELETE /v1/blocked/ann", "unblock")] {
+        auditor.call(request).await;
+        auditor.expect(request, &format!("principal ann {action}"), "").await;
+    }
+
     let later = auditor.call("POST /v1/publish/events/t?delay=1h hidden").await;
     let id = later["later"].as_str().unwrap();
     let cancel = format!("DELETE /v1/later/{id}");

@@ -54,14 +54,14 @@ async fn clients_of_a_unix_socket_are_identified_by_user_id() {
     assert!(!path.exists(), "the socket is removed with its node");
 }
 
-struct TestCertificate {
+pub(crate) struct TestCertificate {
     _folder: tempfile::TempDir,
-    config: watch::Receiver<Arc<rustls::ServerConfig>>,
+    pub(crate) config: watch::Receiver<Arc<rustls::ServerConfig>>,
     sender: watch::Sender<Arc<rustls::ServerConfig>>,
-    root: CertificateDer<'static>,
+    pub(crate) root: CertificateDer<'static>,
 }
 
-fn certified(name: &str) -> TestCertificate {
+pub(crate) fn certified(name: &str) -> TestCertificate {
     let folder = tempfile::tempdir().unwrap();
     let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::new([name.to_owned()])
@@ -92,7 +92,7 @@ async fn tls_server(config: watch::Receiver<Arc<rustls::ServerConfig>>) -> (Test
 }
 
 /// Creates a connector whose connections would resume a TLS session.
-fn connector(
+pub(crate) fn connector(
     trusted: &[&CertificateDer<'static>],
     versions: &[&'static rustls::SupportedProtocolVersion],
 ) -> TlsConnector {

@@ -45,6 +45,7 @@ mod socket_access;
 mod streams;
 mod subscribe;
 mod subsystems;
+mod team;
 mod thresholds;
 mod trace_context;
 mod typed_publish;

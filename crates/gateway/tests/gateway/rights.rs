@@ -14,6 +14,7 @@ use crate::access::{server, token};
 use crate::phoenix::client::{Client, PATH};
 use crate::server::TestServer;
 use crate::socket_client::Socket;
+use crate::team::team_server;
 
 /// What exists before each request.
 const DEFINITIONS: [&str; 4] = [
@@ -67,7 +68,10 @@ const PART: &str = r#"{"stream":{"name":"orders","id":"0000000000000007","home":
     "after":null,"next":"0000000000000007-1.9.1.0.0","last":0,"messages":0,"bytes":0,"purges":[],"end":null}"#;
 
 async fn prepared_server() -> TestServer {
-    let server = server(Policy::closed()).await;
+    prepared(server(Policy::closed()).await).await
+}
+
+async fn prepared(server: TestServer) -> TestServer {
     let mut administrator = server.client_with(&all_rights()).await;
     for request in DEFINITIONS {
         let answer = administrator.call(request).await;
@@ -106,9 +110,18 @@ async fn is_allowed_over_http(server: &TestServer, entry: &Entry, grant: &Grant)
 
 #[tokio::test]
 async fn each_route_needs_the_rights_that_the_table_names() {
+    try_each_route(prepared_server).await;
+}
+
+#[tokio::test]
+async fn each_route_needs_these_rights_at_the_team_listener_of_a_node_without_access_control() {
+    try_each_route(async || prepared(team_server(Policy::open()).await.0).await).await;
+}
+
+async fn try_each_route(start: impl AsyncFn() -> TestServer) {
     let mut wrong = Vec::new();
     for entry in entries(Protocol::Http) {
-        let server = prepared_server().await;
+        let server = start().await;
         let (method, path, body) = http_request(&entry);
         if !["/", "/healthz", "/readyz"].contains(&path.as_str()) {
             let anonymous = server.client().await.send(method, &path, &[], body).await;

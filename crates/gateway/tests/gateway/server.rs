@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::token;
 use crate::openapi::check_answer;
+use crate::team::TeamDialer;
 
 /// Payload limit of `events`. Small, so that payloads beyond it stay small too.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 1000;
@@ -28,6 +29,8 @@ pub(crate) struct TestServer {
     pub(crate) stop: CancellationToken,
     pub(crate) serving: JoinHandle<Result<(), ServeError>>,
     pub(crate) lab: Lab,
+    /// The team listener, if clients use that.
+    pub(crate) team: Option<TeamDialer>,
 }
 
 impl TestServer {
@@ -118,11 +121,16 @@ impl TestServer {
             stop,
             serving,
             lab,
+            team: None,
         }
     }
 
     pub(crate) async fn client(&self) -> Client {
-        Client::connect(self.addr).await.checked_by(check_answer)
+        let client = match &self.team {
+            Some(team) => team.connect().await,
+            None => Client::connect(self.addr).await,
+        };
+        client.checked_by(check_answer)
     }
 
     /// A client with an access token for these permissions.
