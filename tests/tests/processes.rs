@@ -33,6 +33,7 @@ mod processes {
     mod silences;
     mod storage;
     mod streams;
+    mod team;
     mod unauthenticated_peers;
     mod zones;
 }

@@ -15,7 +15,7 @@ use crate::table::Answer;
 
 /// The commands that work on files or start nodes, and ask no mesh.
 const WITHOUT_MESH: &str = "start, demo, completions, man, config, context list, context show, context select, \
-    context remove, endpoints secret, secret, store, token";
+    context remove, endpoints secret, secret, store, token new, token show, token revoke";
 
 /// All other commands, with their subcommands in their place.
 pub(crate) async fn that_call_a_node() -> Vec<String> {

@@ -136,9 +136,10 @@ impl Host {
                 let (address, advertised) = network::check_address(config).await;
                 findings.extend([address, seeds::check(&config.seeds, advertised).await]);
             }
-            if let Some(files) = &config.tls {
+            for (key, files) in [("tls_key", &config.tls), ("team_key", &config.team_tls)] {
+                let Some(files) = files else { continue };
                 findings.push(certificate::check(files));
-                findings.push(secret::check_file("tls_key", &files.key));
+                findings.push(secret::check_file(key, &files.key));
             }
             let folder = config.data_directory();
             findings.push(host::data_folder(&folder));

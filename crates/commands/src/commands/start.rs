@@ -12,6 +12,7 @@ mod reload;
 mod revoked_file;
 mod shipper_watch;
 mod stopping;
+mod team;
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -219,7 +220,8 @@ async fn run_epoch(
         stopping,
     } = bound;
     let systemd = stopping.systemd.clone();
-    log_addresses(&node, &listeners);
+    let team_url = config.team_url.clone();
+    log_addresses(&node, &listeners, &config);
     if are_insecure(&config) {
         tracing::warn!("`insecure_doors` is set: clients on other hosts are served without TLS or an `[access]` table");
     }
@@ -252,6 +254,7 @@ async fn run_epoch(
         reason = ListenersThread::failed(listeners.as_mut()) => StopReason::ListenersFailed(reason),
         never = refusals::watch(&access, &node) => match never {},
         never = shipper_watch::watch(&node) => match never {},
+        never = team::announce(&node, team_url) => match never {},
         never = notify_ready(&node, &systemd) => match never {},
     };
     // Clients that still wait for the answer to a request learn that the node is stopping.
@@ -398,16 +401,17 @@ fn log_misplaced(data_dir: &Path) {
     }
 }
 
-fn log_addresses(node: &Node, listeners: &Listeners) {
+fn log_addresses(node: &Node, listeners: &Listeners, config: &Config) {
     let off = || "off".to_owned();
     tracing::info!(
-        node = %node.id(),
-        epoch = %node.epoch(),
-        version = node.version(),
-        mesh = node.listen_addr().map_or_else(off, |address| address.to_string()),
-        http = listeners.http().unwrap_or_else(off),
-        nats = listeners.nats().unwrap_or_else(off),
-        socket = listeners.socket().unwrap_or_else(off),
-        "started"
-    );
+            node = %node.id(),
+            epoch = %node.epoch(),
+            version = node.version(),
+            mesh = node.listen_addr().map_or_else(off, |address| address.to_string()),
+            http = listeners.http().unwrap_or_else(off),
+            nats = listeners.nats().unwrap_or_else(off),
+            socket = listeners.socket().unwrap_or_else(off),
+    team_url = config.team_url.as_ref().map(ToString::to_string),
+            "started"
+        );
 }

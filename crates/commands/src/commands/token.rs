@@ -1,19 +1,24 @@
-//! `bellwether token`: creates, inspects and revokes access tokens.
+//! `bellwether token`: creates, inspects and revokes access tokens, and blocks their names.
 
+mod block;
 mod revoke;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use bellwether_access::{Claims, Grant, MAX_TOKEN_AGE, MAX_TOKEN_BYTES, Permission, TokenId, TokenKeys};
+use bellwether::Config;
+use bellwether::config::TeamUrl;
+use bellwether_access::{Claims, Grant, MAX_TOKEN_AGE, MAX_TOKEN_BYTES, Permission, Role, TokenId};
 use bellwether_message::Timestamp;
 use bellwether_text::value::unquote;
 use bellwether_text::{decode, read_from};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
+use self::block::Named;
 use self::revoke::Revoke;
+use crate::ask::NodeOptions;
 use crate::commands::secret::random_bytes;
 use crate::commands::start::token_keys;
 use crate::duration;
@@ -21,7 +26,7 @@ use crate::failure::{Failure, print_warnings};
 use crate::output;
 use crate::settings::Settings;
 
-/// Create, inspect or revoke access tokens for clients
+/// Create, inspect, revoke or block access tokens for clients
 #[derive(Debug, Args)]
 pub(crate) struct Token {
     #[command(subcommand)]
@@ -33,6 +38,15 @@ enum Action {
     New(Box<New>),
     Show(Show),
     Revoke(Revoke),
+    /// Block all tokens with a name on every node (exit code 1 if a node is absent, or too old)
+    Block(Named),
+    /// Lift the block of a name; its tokens work again
+    Unblock(Named),
+    /// List the blocked names
+    Blocked {
+        #[command(flatten)]
+        node: NodeOptions,
+    },
 }
 
 impl Token {
@@ -41,6 +55,9 @@ impl Token {
             Action::New(new) => new.run(),
             Action::Show(show) => show.run(),
             Action::Revoke(revoke) => revoke.run(),
+            Action::Block(named) => named.block(),
+            Action::Unblock(named) => named.unblock(),
+            Action::Blocked { node } => block::list(&node),
         }
     }
 }
@@ -51,6 +68,12 @@ struct New {
     /// Name of the principal that holds the token, for logs, limits and permissions in the nodes' configuration
     #[arg(long)]
     name: String,
+    /// Rights for a person; further options add to them
+    #[arg(long, ignore_case = true)]
+    role: Option<RoleName>,
+    /// Print a link that signs in to the dashboard at this URL [default: `team_url` of the configuration]
+    #[arg(long, value_name = "URL")]
+    link: Option<Option<TeamUrl>>,
     /// Topics that the holder may publish to, such as `metrics:*`; repeatable
     #[arg(long, value_name = "INSTANCE:PATTERN")]
     allow_publish: Vec<Permission>,
@@ -79,6 +102,26 @@ struct New {
     secret: SecretOptions,
 }
 
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum RoleName {
+    /// Reads health, lifecycle, alerts, logs and metrics
+    Viewer,
+    /// Also acknowledges and silences alerts
+    Operator,
+    /// Also reads and publishes messages, and changes nodes and endpoints
+    Admin,
+}
+
+impl RoleName {
+    fn grant(self) -> Grant {
+        match self {
+            Self::Viewer => Role::Viewer.grant(),
+            Self::Operator => Role::Operator.grant(),
+            Self::Admin => Role::Admin.grant(),
+        }
+    }
+}
+
 /// Options that locate the cluster secret, resolved in the same way as for `start`.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Cluster secret (flags override the environment)")]
@@ -95,10 +138,8 @@ struct SecretOptions {
 }
 
 impl SecretOptions {
-    /// The keys that sign and verify tokens; none without a cluster secret.
-    fn keys(&self) -> Result<Option<TokenKeys>, Failure> {
-        let settings = Settings::of_secret(self.config.clone(), self.cluster.clone(), self.secret_file.clone());
-        Ok(token_keys(&settings.resolve()?)?)
+    fn resolve(&self) -> Result<Config, Failure> {
+        Settings::of_secret(self.config.clone(), self.cluster.clone(), self.secret_file.clone()).resolve()
     }
 }
 
@@ -112,7 +153,12 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 
 impl New {
     fn run(self) -> Result<(), Failure> {
-        let keys = self.secret.keys()?.ok_or_else(no_secret)?;
+        let config = self.secret.resolve()?;
+        let keys = token_keys(&config)?.ok_or_else(no_secret)?;
+        let url = self
+            .link
+            .map(|given| given.or(config.team_url).ok_or_else(no_url))
+            .transpose()?;
         let grant = Grant {
             allow_publish: self.allow_publish,
             allow_subscribe: self.allow_subscribe,
@@ -124,11 +170,23 @@ impl New {
         };
         let allowed = grant.allow_publish.iter().chain(&grant.allow_subscribe);
         print_warnings(allowed.filter_map(|permission| permission.pattern().wildcard_warning()));
+        let grant = self.role.map(RoleName::grant).unwrap_or_default().with(&grant);
         let id = TokenId::new(random_bytes()?);
         let claims = Claims::new(id, &self.name, grant, Timestamp::now(), self.expires);
-        let token = keys.sign(claims.map_err(Failure::usage)?);
-        output::print(token.map_err(Failure::usage)?)
+        let token = keys.sign(claims.map_err(Failure::usage)?).map_err(Failure::usage)?;
+        output::print(match url {
+            // A browser sends nothing behind `#`, so the token is in no log.
+            Some(url) => format!("{url}/dashboard#token={token}"),
+            None => token,
+        })
     }
+}
+
+fn no_url() -> Failure {
+    Failure::usage(anyhow!(
+        "--link needs the `team_url` of a node, but these settings have none; name that node's file with --config, or \
+         write --link https://HOST:PORT"
+    ))
 }
 
 fn no_secret() -> Failure {
@@ -161,7 +219,7 @@ struct TokenJson {
 
 impl Show {
     fn run(self) -> Result<(), Failure> {
-        let keys = self.secret.keys()?;
+        let keys = token_keys(&self.secret.resolve()?)?;
         let token = read_token_arg(&self.given)?;
         let claims = Claims::read_unverified(&token).map_err(|err| Failure::new(err.to_string()))?;
         let shown = TokenJson {

@@ -33,7 +33,8 @@ pub(super) fn check(files: &TlsFiles) -> Finding {
             return Finding::new(CHECK, Verdict::Critical, found)
                 .why("the node cannot start with it")
                 .advice(
-                    "set `tls_certificate` and `tls_key` to PEM files that belong together and that the node can read",
+                    "set `tls_certificate` and `tls_key`, or `team_certificate` and `team_key`, to PEM files that \
+                     belong together and that the node can read",
                 );
         }
     };

@@ -1,4 +1,4 @@
-//! Notices when the certificate of the listeners is replaced on disk, as certbot and cert-manager do.
+//! Notices when a certificate of the listeners is replaced on disk, as certbot and cert-manager do.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::files::{Stamp, stamp};
 /// Interval between checks of the files.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// The certificate and its key, each `None` if it does not exist.
-type Stamps = [Option<Stamp>; 2];
+/// The certificates and their keys, each `None` if it does not exist.
+type Stamps = Vec<Option<Stamp>>;
 
-/// Compares the two files with how they were before.
+/// Compares the files with how they were before.
 pub(super) struct CertificateWatch {
     ticks: Interval,
     /// At the previous check.
@@ -36,20 +36,26 @@ impl CertificateWatch {
 
     /// Waits until the files may have been replaced. Also returns once at the beginning, for a change since the node
     /// has read them. Waits forever without files. Cancel safe.
-    pub(super) async fn replaced(&mut self, files: Option<&TlsFiles>) {
-        let Some(files) = files else {
+    pub(super) async fn replaced(&mut self, files: Vec<&TlsFiles>) {
+        if files.is_empty() {
             return std::future::pending().await;
-        };
+        }
         loop {
             self.ticks.tick().await;
-            let paths = [files.certificate.clone(), files.key.clone()];
+            let paths = Vec::from_iter(
+                files
+                    .iter()
+                    .flat_map(|files| [files.certificate.clone(), files.key.clone()]),
+            );
             let stamp_of = |path| std::fs::metadata(path).ok().map(|metadata| stamp(&metadata));
-            let Ok(found) = tokio::task::spawn_blocking(move || paths.map(stamp_of)).await else {
+            let Ok(found) =
+                tokio::task::spawn_blocking(move || Stamps::from_iter(paths.into_iter().map(stamp_of))).await
+            else {
                 continue;
             };
             // The files are written one after the other, so wait until neither has changed for one period.
-            let is_at_rest = self.last.replace(found) == Some(found);
-            if is_at_rest && self.reported != Some(found) {
+            let is_at_rest = self.last.replace(found.clone()).as_ref() == Some(&found);
+            if is_at_rest && self.reported != self.last {
                 self.reported = Some(found);
                 return;
             }

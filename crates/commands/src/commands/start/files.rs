@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bellwether::Config;
-use bellwether::config::EndpointSettings;
+use bellwether::config::{EndpointSettings, TlsFiles};
 use bellwether_access::{Revoked, TokenKeys};
 use bellwether_message::KeyRing;
 use bellwether_transport::{CertifiedKey, TlsClient};
@@ -21,6 +21,7 @@ const HTTP_PROTOCOLS: [&str; 1] = ["http/1.1"];
 /// The current contents of the files that the listeners use. Secrets are read with the configuration itself.
 pub(super) struct Files {
     pub(super) tls: Option<ListenerTls>,
+    pub(super) team_tls: Option<ListenerTls>,
     /// The list of revoked tokens, and its content if the file exists.
     pub(super) revoked: Option<(RevokedFile, Option<Revoked>)>,
 }
@@ -35,7 +36,8 @@ pub(super) struct ListenerTls {
 impl Files {
     pub(super) fn read(config: &Config) -> anyhow::Result<Self> {
         Ok(Self {
-            tls: ListenerTls::read(config)?,
+            tls: config.tls.as_ref().map(ListenerTls::of).transpose()?,
+            team_tls: config.team_tls.as_ref().map(ListenerTls::of).transpose()?,
             revoked: revocation_list(config).map(RevokedFile::read).transpose()?,
         })
     }
@@ -52,9 +54,10 @@ pub(super) fn stamp(file: &Metadata) -> Stamp {
 /// Checks the contents of these files as a node that starts would. Missing files are accepted, since a configuration is
 /// often checked before they are installed, or on another host.
 pub(crate) fn check_files(config: &Config) -> anyhow::Result<()> {
-    let tls = config.tls.iter().flat_map(|files| [&files.certificate, &files.key]);
-    if tls.clone().all(|file| file.exists()) {
-        ListenerTls::read(config)?;
+    for files in config.tls.iter().chain(&config.team_tls) {
+        if files.certificate.exists() && files.key.exists() {
+            ListenerTls::of(files)?;
+        }
     }
     let list = revocation_list(config).filter(|file| file.exists());
     list.map(RevokedFile::read).transpose()?;
@@ -90,14 +93,13 @@ pub(super) fn revocation_list(config: &Config) -> Option<&Path> {
 }
 
 impl ListenerTls {
-    pub(super) fn read(config: &Config) -> anyhow::Result<Option<Self>> {
-        let Some(files) = &config.tls else { return Ok(None) };
+    pub(super) fn of(files: &TlsFiles) -> anyhow::Result<Self> {
         let certified = CertifiedKey::read(&files.certificate, &files.key)?;
-        Ok(Some(Self {
+        Ok(Self {
             http: certified.server_config(&HTTP_PROTOCOLS)?,
             nats: certified.server_config(&[])?,
             certified,
-        }))
+        })
     }
 }
 

@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::files::{Files, token_keys};
 use super::live_settings::LiveSettings;
-use super::refusals;
 use super::revoked_file::RevokedFile;
+use super::{refusals, team};
 use crate::stderr;
 
 /// Threads for clients on a host with many cores. All messages of an instance pass one lock, so more rarely help.
@@ -52,7 +52,13 @@ impl Listeners {
             Some(tls) => tls.each_ref().map(|tls| Some(tls.subscribe())),
             None => [None, None],
         };
-        let gateway = gateway(config, http)?.map(|gateway| {
+        let team_tls = files.team_tls.map(|tls| (tls.certified, watch::Sender::new(tls.http)));
+        let for_team = team_tls
+            .as_ref()
+            .map(|(_, tls)| tls.subscribe())
+            .or_else(|| http.clone());
+        let gateways = gateway(config, http)?.into_iter().chain(team::bind(config, for_team)?);
+        let gateway = gateways.reduce(Gateway::merge).map(|gateway| {
             let gateway = gateway.watch_hosts(hosts).watch_origins(origins).controlled_by(control);
             gateway.dropped_log_lines(stderr::dropped_lines)
         });
@@ -70,6 +76,7 @@ impl Listeners {
             access,
             certified,
             tls,
+            team_tls,
             hosts: hosts_sender,
             origins: origins_sender,
             revoked: revoked_sender,
@@ -116,6 +123,8 @@ impl Listeners {
             mut revoked,
             ..
         } = self;
+        // The NATS listener may be the only listener.
+        access.block_where(node.alerts().team().block_check());
         let nats = async {
             if let Some(nats) = nats {
                 nats.serve(node.clone(), access.clone(), leaving).await?;

@@ -23,6 +23,8 @@ pub(super) struct LiveSettings {
     pub(super) certified: Option<CertifiedKey>,
     /// For HTTP and for NATS.
     pub(super) tls: Option<[watch::Sender<Arc<ServerConfig>>; 2]>,
+    /// `team_certificate` as it is in force.
+    pub(super) team_tls: Option<(CertifiedKey, watch::Sender<Arc<ServerConfig>>)>,
     pub(super) hosts: watch::Sender<Arc<[String]>>,
     pub(super) origins: watch::Sender<Arc<[String]>>,
     pub(super) revoked: watch::Sender<Option<RevokedFile>>,
@@ -53,6 +55,20 @@ impl LiveSettings {
         }
         self.revoked.send_replace(file);
         changed
+    }
+
+    /// Uses a certificate for new connections of the team listener. Returns whether it differs from the previous one.
+    pub(super) fn set_team_certificate(&mut self, tls: ListenerTls) -> bool {
+        let Some((certified, sender)) = self
+            .team_tls
+            .as_mut()
+            .filter(|(certified, _)| *certified != tls.certified)
+        else {
+            return false;
+        };
+        sender.send_replace(tls.http);
+        *certified = tls.certified;
+        true
     }
 
     /// Uses a certificate for new connections. Returns whether it differs from the previous one.

@@ -3,6 +3,7 @@
 
 use anyhow::Context;
 use bellwether::audit::Change;
+use bellwether::config::TlsFiles;
 use bellwether::{Config, ConfigError, Node};
 use bellwether_gateway::Reloaded;
 use bellwether_message::Timestamp;
@@ -129,18 +130,26 @@ impl Reloader {
         self.checks.end_former_alerts();
     }
 
-    /// Waits until the certificate in force may have been replaced on disk. Cancel safe.
+    /// Waits until a certificate in force may have been replaced on disk. Cancel safe.
     pub(super) async fn certificate_replaced(&mut self) {
-        self.certificate.replaced(self.current.tls.as_ref()).await;
+        let files = self.current.tls.iter().chain(&self.current.team_tls);
+        self.certificate.replaced(files.collect()).await;
     }
 
-    /// Uses the certificate that is on disk for new connections, or keeps the previous one if that is not possible.
+    /// Uses the certificates that are on disk for new connections, or keeps a previous one if that is not possible.
     pub(super) async fn renew_certificate(&mut self) {
-        let current = self.current.clone();
-        let reading = tokio::task::spawn_blocking(move || ListenerTls::read(&current));
+        self.renew(self.current.tls.clone(), LiveSettings::set_certificate)
+            .await;
+        self.renew(self.current.team_tls.clone(), LiveSettings::set_team_certificate)
+            .await;
+    }
+
+    async fn renew(&mut self, files: Option<TlsFiles>, set: fn(&mut LiveSettings, ListenerTls) -> bool) {
+        let Some(files) = files else { return };
+        let reading = tokio::task::spawn_blocking(move || ListenerTls::of(&files));
         match reading.await.context("the certificate could not be read").flatten() {
             Ok(tls) => {
-                if tls.is_some_and(|tls| self.live_settings.set_certificate(tls)) {
+                if set(&mut self.live_settings, tls) {
                     tracing::info!("certificate replaced; new connections use it");
                 }
             }
@@ -156,7 +165,9 @@ impl Reloader {
 
     /// Raises alerts about the certificate and about tokens that expire soon.
     pub(super) fn check_expiries(&self) {
-        let certificate = self.live_settings.certified.as_ref().and_then(first_to_expire);
+        let of_team = self.live_settings.team_tls.iter().map(|(certified, _)| certified);
+        let periods = of_team.chain(&self.live_settings.certified).filter_map(first_to_expire);
+        let certificate = periods.min_by_key(|period| *period.end());
         let tokens = self.live_settings.access.tokens_in_use(Timestamp::now()).into_iter();
         let tokens = tokens.map(|token| (token.principal, token.issued_at..=token.expires_at));
         self.node.check_expiries(certificate, tokens);

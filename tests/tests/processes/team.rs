@@ -1,0 +1,173 @@
+//! A team shares a mesh: the listener for other hosts, links in pages, and blocked names.
+
+use std::fs;
+use std::path::PathBuf;
+
+use bellwether_tests::deadline::{eventually, patiently};
+use bellwether_tests::environment::earlier_releases;
+use bellwether_tests::program::{Finished, bellwether};
+use bellwether_tests::{Lab, WebhookReceiver, wait_until_linked};
+
+/// A person who uses the team listener of one node.
+struct Colleague {
+    url: String,
+    token: String,
+    ca: PathBuf,
+    /// The node's configuration.
+    config: PathBuf,
+}
+
+impl Colleague {
+    /// The operator `ann`. The node's configuration ends with `more`.
+    async fn at(lab: &Lab, node: &str, more: &str) -> Self {
+        let url = format!("https://{}", lab.free_address());
+        let config = lab.write(&format!("{node}.toml"), &format!("team_url = '{url}'\n{more}"));
+        let mut new = bellwether();
+        new.args("token new --name ann --role operator --link --config".split(' '));
+        let link = Finished::of(new.arg(&config).env("SECRET_KEY_BASE", lab.secret())).await;
+        link.expect(0, &[]);
+        let token = link.stdout.strip_prefix(&format!("{url}/dashboard#token=")).unwrap();
+        Self {
+            url,
+            token: token.trim().to_owned(),
+            ca: lab.folder().join(node).join("team.pem"),
+            config,
+        }
+    }
+
+    async fn run(&self, arguments: &str) -> Finished {
+        let mut command = bellwether();
+        command.args(["--node", &self.url, "--token", &self.token, "--ca"]);
+        Finished::of(command.arg(&self.ca).args(arguments.split(' '))).await
+    }
+}
+
+#[tokio::test]
+async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_acknowledges() {
+    let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);
+    let (lost, ann) = (Colleague::at(&lab, "a", "").await, Colleague::at(&lab, "b", "").await);
+    let duty = format!(
+        "[[endpoints]]\nname = 'duty'\nkind = 'slack'\nurl = '{}'",
+        pager.url("/hooks/x")
+    );
+    let node = |name| lab.node(name).with_integration();
+    let c = node("c").config(&lab.write("c.toml", &duty)).start().await;
+    let mut a = node("a").config(&lost.config).seed(c.mesh()).start().await;
+    let b = node("b").config(&ann.config).seed(c.mesh()).start().await;
+    wait_until_linked(&[&a, &b, &c]).await;
+    // The rest of the first link that begins like this.
+    let link = |url: &str, query: &str| {
+        let start = format!("Story: {url}/dashboard#story?{query}");
+        let mut calls = pager.received().into_iter();
+        calls.find_map(|call| {
+            Some(
+                call.body["text"]
+                    .as_str()?
+                    .lines()
+                    .find_map(|line| line.strip_prefix(&start))?
+                    .to_owned(),
+            )
+        })
+    };
+    let test_links_to = async |url| {
+        c.run("endpoints test duty").await;
+        link(url, "host=c").is_some()
+    };
+    patiently("a link to the first node", async || test_links_to(&lost.url).await).await;
+
+    a.kill().await;
+    let id = patiently("the page", async || link(&ann.url, "host=a&alert=")).await;
+    eventually("the alert at b", async || {
+        ann.run("alerts --format json").await.stdout.contains(&id)
+    })
+    .await;
+    assert_eq!(
+        ann.run(&format!("ack {id} --format json")).await.json()["acknowledged_by"],
+        "ann"
+    );
+    ann.run("silence add --host a --for 1h --reason disk")
+        .await
+        .expect(0, &[]);
+    ann.run("endpoints pause duty").await.expect(1, &["may not"]);
+
+    let a = node("a").seed(c.mesh()).start().await;
+    wait_until_linked(&[&a, &b, &c]).await;
+    patiently("no link to a listener that is gone", async || {
+        test_links_to(&ann.url).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_block_reaches_a_node_that_was_away_and_survives_its_crash() {
+    let lab = Lab::default();
+    let ann = Colleague::at(&lab, "b", "").await;
+    let mut a = lab.node("a").start().await;
+    let seed = a.mesh();
+    let start_b = async || lab.node("b").config(&ann.config).seed(seed).start().await;
+    let mut b = start_b().await;
+    wait_until_linked(&[&a, &b]).await;
+    ann.run("members").await.expect(0, &[]);
+    let certificate = fs::read(&ann.ca).unwrap();
+    b.terminate().await;
+    a.run("token block ann").await.expect(1, &["not stored by b"]);
+
+    let mut b = start_b().await;
+    patiently("the block", async || {
+        ann.run("members").await.stderr.contains("is blocked")
+    })
+    .await;
+    patiently("all disks", async || a.run("token block ann").await.code == Some(0)).await;
+    tokio::join!(a.kill(), b.kill());
+
+    let b = start_b().await;
+    ann.run("members").await.expect(1, &["the name `ann` is blocked"]);
+    assert_eq!(b.ask("token blocked").await[0]["name"], "ann");
+    b.run("token unblock ann").await.expect(1, &["not stored by a"]);
+    ann.run("members").await.expect(0, &[]);
+    assert_eq!(fs::read(&ann.ca).unwrap(), certificate);
+}
+
+#[tokio::test]
+async fn a_given_certificate_is_renewed_and_leaves_the_local_listener_alone() {
+    let lab = Lab::default();
+    let renew = || {
+        let made = rcgen::generate_simple_self_signed([lab.ip().to_string()]).unwrap();
+        (
+            lab.write("own.pem", &made.cert.pem()),
+            lab.write("own.key", &made.signing_key.serialize_pem()),
+        )
+    };
+    let (certificate, key) = renew();
+    let mut ann = Colleague::at(
+        &lab,
+        "a",
+        &format!("team_certificate = {certificate:?}\nteam_key = {key:?}"),
+    )
+    .await;
+    ann.ca = certificate;
+    let node = || lab.node("a").config(&ann.config);
+    node().without_secret().fail().await.expect(2, &["team_url", "secret"]);
+    let a = node().start().await;
+    a.client().await.publish("events", "t", "x").await;
+    ann.run("members").await.expect(0, &[]);
+    renew();
+    eventually("the new certificate", async || ann.run("members").await.code == Some(0)).await;
+}
+
+#[tokio::test]
+async fn a_block_names_a_node_of_release_0_5() {
+    let Some(earlier) = earlier_releases([0, 5, 0]..[0, 6, 0]).pop() else {
+        return;
+    };
+    let lab = Lab::default();
+    let old = lab.node("old").program(&earlier).start().await;
+    let new = lab.node("new").seed(old.mesh()).start().await;
+    wait_until_linked(&[&old, &new]).await;
+    patiently("the refusal", async || {
+        let blocked = new.run("token block ann").await;
+        blocked.expect(1, &["old"]);
+        blocked.stderr.contains("still serve `ann`: old")
+    })
+    .await;
+}
