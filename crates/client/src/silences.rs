@@ -10,7 +10,7 @@ use crate::query::Path;
 const PATH: &str = "/v1/silences";
 
 impl Client {
-    /// Makes a silence at all nodes. Needs the right to administer endpoints.
+    /// Makes a silence at all nodes. Needs the role `operator`, or `administer_endpoints`.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -39,7 +39,7 @@ impl Client {
         self.get(&format!("{PATH}?all")).await
     }
 
-    /// Ends a silence at all nodes, unless it has ended. Needs the right to administer endpoints.
+    /// Ends a silence at all nodes, unless it has ended. Needs the role `operator`, or `administer_endpoints`.
     ///
     /// # Errors
     /// [`CallError`] if the request fails; its [reason](CallError::reason) is `unknown_silence` if the node does not know it.
