@@ -42,7 +42,7 @@ const DEFINING: [(&str, &str); 7] = [
 ];
 
 /// Operations that cannot give a name other messages.
-const OTHERS: [&str; 6] = [
+const OTHERS: [&str; 7] = [
     // The name decides on the topics.
     "PUT /v1/kv/b",
     "PUT /v1/kv/b/keys/k",
@@ -50,6 +50,7 @@ const OTHERS: [&str; 6] = [
     "PUT /v1/catalogue/events/t",
     "PUT /v1/thresholds/t",
     "PUT /v1/integration",
+    "PUT /v1/blocked/ann",
     // It refuses a name that is in use.
     "STREAM.CREATE.S",
 ];

@@ -82,5 +82,5 @@ fn flags_state_the_defaults_of_the_file() {
         assert_eq!(default, format!("{example}]"), "{}", flag.name);
         stated += 1;
     }
-    assert_eq!(stated, 7);
+    assert_eq!(stated, 8);
 }

@@ -68,6 +68,7 @@ fn every_operation_has_a_summary_and_responses() {
             "/enable",
             "/move",
             "/adopt",
+            "/v1/blocked/{name}",
             "/v1/checks/run",
             "/v1/reload",
             "/v1/drain",
