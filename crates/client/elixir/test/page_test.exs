@@ -42,7 +42,10 @@ defmodule Bellwether.PageTest do
   test "the page about Elixir runs as it is printed" do
     node = one()
     page = File.read!("../../manual/languages/elixir.md") |> String.replace("http://127.0.0.1:7480", http(node))
-    [_dependency, [fleet], [shop]] = Regex.scan(~r/^```elixir\n(.*?)^```/ms, page, capture: :all_but_first)
+    blocks = Regex.scan(~r/^```elixir\n(.*?)^```/ms, page, capture: :all_but_first)
+    [_dependency, [signups], [report], [shop]] = blocks
+    # Only the socket has the same address after a restart.
+    [signups, report] = for source <- [signups, report], do: String.replace(source, http(node), node.url)
     host = Bellwether.Test.Host.start()
     printed = "ExUnit.start(autorun: false); ExUnit.CaptureIO.capture_io(fn -> Code.eval_string(source) end)"
     assert Bellwether.Test.Host.run(host, printed, source: shop) == "seen 1\nbilled 1\n"
@@ -60,15 +63,30 @@ defmodule Bellwether.PageTest do
     receive do: (true -> :ok)
     """
 
-    Bellwether.Test.Host.run(host, following, source: fleet)
+    Bellwether.Test.Host.run(host, following, source: signups)
     output = fn -> Bellwether.Test.Host.run(host, "elem(StringIO.contents(Process.whereis(:output)), 1)") end
+    eventually(fn -> output.() =~ ~s(received %{user: "ann"}) end, output)
+    Bellwether.Test.Host.run(host, "spawn(fn -> Code.eval_string(source) end); :ok", source: report)
 
-    for text <- ["component_health_updated", "the shop is open", "the bank is slow"],
-        do: eventually(fn -> output.() =~ text end, output)
+    # Other languages read the reports.
+    published = fn instance, text ->
+      read = fn -> command(node, ~w(tail #{instance} --since 1h --until now --format json)) end
+      eventually(fn -> read.() =~ text end, read)
+    end
 
-    # Other languages read the log entry.
-    logged = fn -> command(node, ~w(tail logging --since 1h --until now --event log_entry --format json)) end
-    eventually(fn -> logged.() =~ ~s("message":"the shop is open") end, logged)
+    published.("logging", ~s("message":"the shop is open"))
+    published.("alerts", "the bank is slow")
+    published.("health", ~s("interval_ms":5000))
+    published.("metrics", "open_orders")
+
+    node |> stop("KILL") |> start()
+
+    for payload <- [~S({"user":"\ud83d"}), "no JSON", ~s({"user":"eve"})],
+        do: command(node, ~w(pub events signups:new --event signed_up) ++ [payload])
+
+    eventually(fn -> output.() =~ ~s(received %{user: "eve"}) end, output)
+    # Metrics are only in memory, so this is a new report.
+    published.("metrics", "open_orders")
   end
 
   defp run(["elixir", "config " <> _ = source], env, _node) do

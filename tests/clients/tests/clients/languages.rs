@@ -1,20 +1,26 @@
 //! Runs the programs of the manual's pages for each language as they are printed, with other ports.
 
-mod fleet;
+mod in_rust;
+mod report;
 mod shop;
+mod signups;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use bellwether_tests::{Lab, Process};
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use crate::program::{build_go, installed, is_installed_from_conda};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/languages");
 const WITHIN: Duration = Duration::from_secs(60);
+/// Lines of a program that the test has not read yet. No program prints as many.
+const MAX_UNREAD: usize = 10_000;
 
 #[tokio::test]
 async fn a_client_generated_for_typescript_compiles_reports_and_refuses_wrong_ones() {
@@ -76,14 +82,15 @@ async fn start(lab: &Lab, nodes: &[Process], section: (&str, &str)) -> Option<Ru
         "javascript" => Running::start(Command::new("node").arg(file("page.mjs"))),
         "go" if !is_installed_from_conda("go") => return None,
         "go" => Running::start(&mut Command::new(build_go(&file("page.go"), lab.folder()).await)),
+        "rust" => in_rust::start(section.1, nodes[0].url()),
         other => panic!("no way to run {other}"),
     })
 }
 
-/// A program, with the lines that it has printed so far.
+/// A program, with the lines that it has printed so far. It is killed when this is dropped.
 struct Running {
-    _child: Child,
-    lines: Lines<BufReader<ChildStdout>>,
+    _task: JoinSet<()>,
+    lines: mpsc::Receiver<String>,
     printed: Vec<String>,
 }
 
@@ -94,9 +101,19 @@ impl Running {
             .kill_on_drop(true)
             .spawn()
             .expect("it is installed");
-        let lines = BufReader::new(child.stdout.take().expect("its output is a pipe")).lines();
+        Self::in_task(|output| async move {
+            let mut lines = BufReader::new(child.stdout.take().expect("its output is a pipe")).lines();
+            while let Some(line) = lines.next_line().await.expect("the output is UTF-8") {
+                output.try_send(line).expect("the test reads the output");
+            }
+            drop(child);
+        })
+    }
+
+    fn in_task<F: Future<Output = ()> + Send + 'static>(run: impl FnOnce(mpsc::Sender<String>) -> F) -> Self {
+        let (output, lines) = mpsc::channel(MAX_UNREAD);
         Self {
-            _child: child,
+            _task: JoinSet::from_iter([run(output)]),
             lines,
             printed: Vec::new(),
         }
@@ -106,8 +123,10 @@ impl Running {
     async fn until(&mut self, text: &str, count: usize) {
         let deadline = tokio::time::Instant::now() + WITHIN;
         while self.printed.iter().filter(|line| line.contains(text)).count() < count {
-            let line = tokio::time::timeout_at(deadline, self.lines.next_line()).await;
-            let line = line.ok().and_then(|line| line.expect("the output is UTF-8"));
+            let line = tokio::time::timeout_at(deadline, self.lines.recv())
+                .await
+                .ok()
+                .flatten();
             let line = line.unwrap_or_else(|| panic!("not {count} times `{text}`: {:#?}", self.printed));
             self.printed.push(line + "\n");
         }
