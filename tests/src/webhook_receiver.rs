@@ -30,7 +30,7 @@ pub struct WebhookReceiver {
 pub struct Webhook {
     /// Headers of the request, with names in lower case.
     pub headers: BTreeMap<String, String>,
-    /// Body of the request.
+    /// Body of the request; a string if it is not JSON.
     pub body: Value,
 }
 
@@ -92,7 +92,8 @@ async fn accept(
         headers.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
     let headers = headers.collect();
     if let Ok(body) = body.collect().await {
-        let body = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
+        let body = body.to_bytes();
+        let body = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
         let mut received = received.lock();
         received.push(Webhook { headers, body });
     }

@@ -8,6 +8,7 @@ mod commands {
     mod pages;
     mod reader;
     mod tutorial;
+    mod watch;
     mod web_socket;
 }
 

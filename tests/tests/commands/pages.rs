@@ -12,8 +12,8 @@ use super::reader::Reader;
 async fn the_examples_of_all_pages_work() {
     let lab = Lab::default();
     let nodes = lab.three().await;
-    // The tutorial starts nodes of its own.
-    let pages = RefCell::new(pages().into_iter().filter(|page| !page.ends_with("tutorial.md")));
+    let has_own_nodes = |page: &PathBuf| page.ends_with("tutorial.md") || page.ends_with("watch.md");
+    let pages = RefCell::new(pages().into_iter().filter(|page| !has_own_nodes(page)));
     let next_page = || pages.borrow_mut().next();
     // One reader at each node, since some commands take seconds, such as `top`.
     let read = async |node| {
