@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::{NodeId, Source};
-use bellwether_protocol::carrying::{AddressClaim, Need, Openings, StandIn, is_stand_in};
+use bellwether_protocol::carrying::{AddressClaim, Entrance, Need, Openings, StandIn, is_stand_in};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::link_problem::DialFailure;
+use bellwether_protocol::member::MemberState;
 use bellwether_protocol::roster::Direction;
 use quinn::Connection;
 
@@ -34,7 +35,7 @@ pub(super) struct Keeper {
 #[derive(Debug)]
 pub(super) struct CarriedPeer {
     stand_in: StandIn,
-    directions: Vec<Direction>,
+    pub(super) directions: Vec<Direction>,
     /// The carriers that have last led to it.
     pub(super) carriers: Vec<NodeId>,
 }
@@ -111,18 +112,26 @@ pub(crate) fn tick(shared: &Arc<Shared>) {
             return;
         }
     }
-    for address in keeper.openings.begin(&wanted, now) {
-        shared.supervisor.spawn("tunnel", attempt(shared.clone(), address));
+    let mut entrances = Vec::from_iter(wanted.into_iter().map(Entrance::from));
+    if keeper.need.exists(now) {
+        entrances.extend(keeper.behind_balancers(shared));
+    }
+    for entrance in keeper.openings.begin(&entrances, now) {
+        shared.supervisor.spawn("tunnel", attempt(shared.clone(), entrance));
     }
 }
 
-async fn attempt(shared: Arc<Shared>, address: SocketAddr) {
-    if let Err(err) = guest::visit(&shared, address).await {
+async fn attempt(shared: Arc<Shared>, entrance: Entrance) {
+    let address = entrance.address;
+    if let Err(err) = guest::visit(&shared, &entrance).await {
         tracing::debug!(%address, %err, "no tunnel");
     }
     let (mut keeper, now) = (shared.carrying.keeper.lock(), shared.started.elapsed());
     let is_urgent = shared.is_alone() || keeper.need.exists(now) || keeper.carriers.values().any(|at| *at == address);
-    keeper.openings.on_ended(address, is_urgent, now);
+    // What looks like a balancer may be a forwarded port, which never leads to another carrier.
+    keeper
+        .openings
+        .on_ended(&entrance, is_urgent && entrance.carrier.is_none(), now);
 }
 
 impl Keeper {
@@ -145,6 +154,19 @@ impl Keeper {
                 peer.carriers = carriers;
             }
         }
+    }
+
+    /// Each running carrier, at each seed that has led to a carrier with another address.
+    fn behind_balancers(&self, shared: &Shared) -> Vec<Entrance> {
+        let runs = |node: &&NodeId| shared.has_member(|row| row.node == **node && row.state != MemberState::Down);
+        let mut entrances = Vec::new();
+        for address in shared.carrying.switch.forwarded_addresses() {
+            let carriers = self.carriers.keys().take(MAX_CARRIERS).filter(runs).cloned().map(Some);
+            if shared.has_seed_at(address) {
+                entrances.extend(carriers.map(|carrier| Entrance { address, carrier }));
+            }
+        }
+        entrances
     }
 
     /// The addresses to have tunnels to: carriers while there is a need, and carriers and seeds that are silent over UDP.

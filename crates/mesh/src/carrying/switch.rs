@@ -1,6 +1,6 @@
 //! The table of a node's tunnels. It passes each packet to a tunnel or to this node, and never to an IP address.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -183,6 +183,16 @@ impl Switch {
             .reachable()
             .find(|(stand_in, _)| *stand_in == peer)
             .map(|(_, node)| node.origin)
+    }
+
+    /// The addresses at which this node has a tunnel to a carrier that advertises another address.
+    pub(super) fn forwarded_addresses(&self) -> BTreeSet<SocketAddr> {
+        let table = self.table.lock();
+        let carriers = table.urgent(Role::Carrier).map(|tunnel| &tunnel.far);
+        carriers
+            .filter(|far| far.origin != far.address)
+            .map(|far| far.origin)
+            .collect()
     }
 
     /// Whether a tunnel leads to a node that meets a condition.

@@ -43,9 +43,24 @@ impl Need {
     }
 }
 
-/// The attempts to keep a tunnel to each of some addresses.
+/// Where a tunnel is opened.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entrance {
+    /// The address of a carrier, or of a balancer in front of several.
+    pub address: SocketAddr,
+    /// The carrier that is sought behind a balancer; `None` if any will do.
+    pub carrier: Option<NodeId>,
+}
+
+impl From<SocketAddr> for Entrance {
+    fn from(address: SocketAddr) -> Self {
+        Self { address, carrier: None }
+    }
+}
+
+/// The attempts to keep a tunnel at each of some entrances.
 #[derive(Debug, Default)]
-pub struct Openings(BTreeMap<SocketAddr, Opening>);
+pub struct Openings(BTreeMap<Entrance, Opening>);
 
 #[derive(Debug, Default)]
 struct Opening {
@@ -58,31 +73,32 @@ struct Opening {
 }
 
 impl Openings {
-    /// Begins the attempts that are due at the `wanted` addresses, and forgets other addresses.
-    pub fn begin(&mut self, wanted: &[SocketAddr], now: Duration) -> Vec<SocketAddr> {
+    /// Begins the attempts that are due at the `wanted` entrances, and forgets other entrances.
+    pub fn begin(&mut self, wanted: &[Entrance], now: Duration) -> Vec<Entrance> {
         self.0
-            .retain(|address, opening| opening.began_at.is_some() || wanted.contains(address));
-        let begins = |address: &SocketAddr| {
-            let known = self.0.get(address).and_then(|opening| opening.carrier.as_ref());
-            let is_open = known.is_some_and(|(carrier, _)| self.is_open(carrier));
-            let opening = self.0.entry(*address).or_default();
+            .retain(|entrance, opening| opening.began_at.is_some() || wanted.contains(entrance));
+        let begins = |entrance: &&Entrance| {
+            let known = self.0.get(*entrance).and_then(|opening| opening.carrier.as_ref());
+            let expected = entrance.carrier.as_ref().or(known.map(|(carrier, _)| carrier));
+            let is_open = expected.is_some_and(|carrier| self.is_open(carrier));
+            let opening = self.0.entry((*entrance).clone()).or_default();
             let is_due = !is_open && opening.began_at.is_none() && now >= opening.due_at;
             opening.began_at = opening.began_at.or(is_due.then_some(now));
             is_due
         };
-        wanted.iter().copied().filter(begins).collect()
+        wanted.iter().filter(begins).cloned().collect()
     }
 
     /// Records that a carrier has answered. Returns false if it has a tunnel at another of its addresses.
-    pub fn on_answer(&mut self, address: SocketAddr, carrier: &NodeId) -> bool {
+    pub fn on_answer(&mut self, entrance: &Entrance, carrier: &NodeId) -> bool {
         let is_first = !self.is_open(carrier);
-        self.0.entry(address).or_default().carrier = Some((carrier.clone(), is_first));
+        self.0.entry(entrance.clone()).or_default().carrier = Some((carrier.clone(), is_first));
         is_first
     }
 
     /// Records the end of an attempt. Unless it `is_urgent`, attempts become rare: most silent seeds do not carry.
-    pub fn on_ended(&mut self, address: SocketAddr, is_urgent: bool, now: Duration) {
-        let Some(opening) = self.0.get_mut(&address) else {
+    pub fn on_ended(&mut self, entrance: &Entrance, is_urgent: bool, now: Duration) {
+        let Some(opening) = self.0.get_mut(entrance) else {
             return;
         };
         if opening.began_at.take().is_some_and(|at| now >= at + STABLE_AFTER) {
@@ -96,7 +112,7 @@ impl Openings {
     pub fn answered(&self) -> impl Iterator<Item = SocketAddr> {
         self.0
             .iter()
-            .filter_map(|(address, opening)| opening.carrier.as_ref().map(|_| *address))
+            .filter_map(|(entrance, opening)| opening.carrier.as_ref().map(|_| entrance.address))
     }
 
     fn is_open(&self, carrier: &NodeId) -> bool {

@@ -142,13 +142,14 @@ fn a_starved_node_keeps_its_tunnels_but_needs_no_new_ones() {
 
 #[test]
 fn a_carrier_with_two_addresses_gets_one_tunnel() {
-    let both @ [one, other] = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], 7400)));
+    let both = [1, 2].map(|host| Entrance::from(SocketAddr::from(([192, 0, 2, host], 7400))));
+    let [one, other] = both.clone();
     let (carrier, mut openings) = (NodeId::new("a").unwrap(), Openings::default());
     assert_eq!(openings.begin(&both, ms(0)), both);
-    assert_eq!(both.map(|address| openings.on_answer(address, &carrier)), [true, false]);
-    openings.on_ended(other, true, ms(1));
+    assert_eq!([&one, &other].map(|at| openings.on_answer(at, &carrier)), [true, false]);
+    openings.on_ended(&other, true, ms(1));
     assert_eq!(openings.begin(&both, ms(9000)), []);
-    openings.on_ended(one, true, ms(9000));
+    openings.on_ended(&one, true, ms(9000));
     assert_eq!(openings.begin(&both, ms(9001)), [other]);
     assert_eq!(openings.begin(&both, ms(9200)), [one]);
 }
