@@ -307,7 +307,17 @@ pub(crate) fn has_other_holder(shared: &Shared, writer: &NodeId) -> bool {
 pub(crate) fn holders_of_own(shared: &Shared, instance: Instance) -> Option<Vec<NodeId>> {
     shared.copies.as_ref()?.log(instance)?;
     let count = shared.broker.settings(instance).copies;
-    Some(rules::holders(&shared.own.node, &candidates(shared), count))
+    Some(holders_of(shared, &shared.own.node, &candidates(shared), count))
+}
+
+/// Chooses the holders of a writer's feeds. Each node fetches its copies by its own choice, so all must use the same rule.
+fn holders_of(shared: &Shared, writer: &NodeId, candidates: &[NodeId], count: usize) -> Vec<NodeId> {
+    match shared.lives.all_put_servers_first(candidates.iter().chain([writer])) {
+        true => shared
+            .lives
+            .servers_first(rules::holders(writer, candidates, usize::MAX), count),
+        false => rules::holders(writer, candidates, count),
+    }
 }
 
 /// The living members that can keep copies, this node included. One that stops keeps its copies for its return.

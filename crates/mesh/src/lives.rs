@@ -3,8 +3,10 @@
 mod absent;
 mod parting;
 mod restarts;
+mod rolls;
+mod undialable;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,14 +17,17 @@ use bellwether_message::{NodeId, Source, Timestamp, ZoneName};
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::life::{Life, MemberLife, Notice, Notices, Parting, Registrar, Traits};
 use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::zones::{Roll, Rolls};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, Journal};
 use quinn::Connection;
+use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::absent::Absentee;
 pub use self::parting::ForgetError;
+use self::undialable::Undialable;
 use crate::blocking::on_disk;
 use crate::identity::{certified_domain, certified_features};
 use crate::mesh::Mesh;
@@ -36,6 +41,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that is to stop with all others, and still runs after this number of checks, takes copies again. Its program has
 /// not stopped it.
 const CHECKS_FOR_STOP: u32 = 60;
+/// Interval at which the registrar removes records about former members.
+const PRUNE_EVERY: Duration = Duration::from_secs(600);
 /// Beginning of the key of a notice. The name of the member follows.
 const KEY: &str = "member/";
 
@@ -75,6 +82,10 @@ struct State {
     register: Register,
     /// The values of the register.
     notices: Notices,
+    rolls: Rolls,
+    undialable: BTreeMap<NodeId, Undialable>,
+    /// Follows from `rolls` and `notices`.
+    by_zone: Arc<BTreeMap<ZoneName, Roll>>,
     /// Changes by this node that are not published yet.
     written: Vec<Record>,
 }
@@ -94,19 +105,30 @@ impl RegisterState for State {
     fn learn(&mut self, records: Vec<Record>) -> bool {
         let is_new = self.register.learn_all(records);
         if is_new {
-            self.read_notices();
+            self.read_values();
         }
         is_new
     }
 }
 
 impl State {
-    fn read_notices(&mut self) {
+    fn has_partings(&self) -> bool {
+        !self.notices.is_empty() || !self.rolls.forgotten.is_empty()
+    }
+
+    fn read_values(&mut self) {
         let all = self.register.all(KEY).into_iter();
         self.notices = all
             .filter_map(|(node, notice)| Some((NodeId::new(&node).ok()?, notice)))
             .collect();
+        (self.rolls, self.undialable) = (rolls::read(&self.register), undialable::read(&self.register));
+        self.by_zone = Arc::new(self.rolls.by_zone(&self.notices));
     }
+}
+
+fn notice_entry((node, notice): (NodeId, Option<Notice>)) -> (String, Option<Value>) {
+    let value = notice.and_then(|notice| serde_json::to_value(notice).ok());
+    (format!("{KEY}{node}"), value)
 }
 
 fn traits_of(features: Features, domain: Option<ZoneName>) -> Traits {
@@ -114,6 +136,7 @@ fn traits_of(features: Features, domain: Option<ZoneName>) -> Traits {
         has_notices: features.has(Feature::Notices),
         is_ephemeral: features.has(Feature::Ephemeral),
         may_vote: features.has(Feature::StreamVotes),
+        puts_servers_first: features.has(Feature::ServersFirst),
         domain,
     }
 }
@@ -187,17 +210,14 @@ impl Lives {
 }
 
 impl Shared {
-    /// Writes notices, or removes them. Of two changes that do not know of each other, the one with the later time `at`
+    /// Writes the values of keys, or removes them. Of two changes that do not know of each other, the one with the later time `at`
     /// counts. Returns the new records.
-    fn write_notices(&self, notices: Vec<(NodeId, Option<Notice>)>, at: Timestamp) -> Vec<Record> {
+    fn write_entries(&self, entries: impl IntoIterator<Item = (String, Option<Value>)>, at: Timestamp) -> Vec<Record> {
         let mut state = self.lives.register.write();
-        let set = |(node, notice): (NodeId, Option<Notice>)| {
-            let value = notice.and_then(|notice| serde_json::to_value(notice).ok());
-            state.register.set(&format!("{KEY}{node}"), value, &self.own.node, at)
-        };
-        let records: Vec<Record> = notices.into_iter().filter_map(set).collect();
+        let set = |(key, value): (String, _)| state.register.set(&key, value, &self.own.node, at);
+        let records: Vec<Record> = entries.into_iter().filter_map(set).collect();
         if !records.is_empty() {
-            state.read_notices();
+            state.read_values();
             state.written.extend(records.iter().cloned());
             drop(state);
             self.lives.has_written.notify_one();
@@ -225,7 +245,7 @@ impl Shared {
     fn correct_own_notice(&self) {
         let (own, intent) = (self.own.node.clone(), self.lives.intent.lock().clone());
         if self.lives.notice_of(&own) != intent {
-            self.write_notices(vec![(own, intent)], self.broker.timestamp());
+            self.write_entries([notice_entry((own, intent))], self.broker.timestamp());
         }
     }
 
@@ -236,6 +256,12 @@ impl Shared {
 
     /// Stops listing and dialing the members that are forgotten.
     fn drop_forgotten(self: &Arc<Self>) {
+        let mut missing = Vec::from_iter(self.known_members.lock().missing().cloned());
+        missing.retain(|far| far.zone.as_ref().is_some_and(|zone| self.is_zone_forgotten(zone)));
+        for far in missing {
+            self.known_members.lock().forget(&far.node);
+            self.known_changed.send_replace(());
+        }
         let remembered = self.known_members.lock().members().into_iter();
         let mut known: BTreeSet<_> = remembered.map(|member| (member.node, member.epoch)).collect();
         let members = self.members.borrow().clone();
@@ -318,21 +344,26 @@ impl Mesh {
 
     async fn follow_lives(self) {
         let (shared, mut ticks, mut waited) = (&self.shared, self.interval(CHECK_INTERVAL), 0);
+        let mut prune_at = PRUNE_EVERY;
         loop {
             ticks.tick().await;
             waited = if shared.stops_with_all() { waited + 1 } else { 0 };
             if !(1..CHECKS_FOR_STOP).contains(&waited) {
                 shared.correct_own_notice();
             }
-            self.act_as_registrar();
-            if !shared.lives.register.read().notices.is_empty() {
+            self.correct_own_dialability();
+            if self.act_as_registrar() && self.uptime() >= prune_at {
+                prune_at = self.uptime() + PRUNE_EVERY;
+                self.prune_undialable();
+            }
+            if shared.lives.register.read().has_partings() {
                 shared.drop_forgotten();
             }
         }
     }
 
-    /// Writes the notices that are due, if this node has the turn.
-    fn act_as_registrar(&self) {
+    /// Writes the notices and rolls that are due, if this node has the turn. Returns whether it has.
+    fn act_as_registrar(&self) -> bool {
         let shared = &self.shared;
         let (members, now) = (shared.members.borrow().clone(), shared.started.elapsed());
         let due = {
@@ -341,30 +372,32 @@ impl Mesh {
             let has_turn = registrar.turns(&members, &state.notices).next() == Some(&shared.own.node);
             has_turn.then(|| registrar.due(&members, &state.notices, now, shared.broker.timestamp()))
         };
-        let mut due = due.unwrap_or_default();
+        let Some(mut due) = due else { return false };
         for (node, notice) in &mut due {
             if let Some(notice) = notice {
                 notice.earlier = self.epochs_before(node, notice.epoch);
             }
         }
         // This node may be the one that is cut off. With the earliest time, it overrules nothing that it has missed.
-        shared.write_notices(due, Timestamp::from_millis(0));
+        shared.write_entries(due.into_iter().map(notice_entry), Timestamp::from_millis(0));
+        self.write_rolls();
+        true
     }
 
     /// The members of all zones with their states, sorted by name: those that run, and those that have stopped, are down or
     /// were forgotten. A remembered member of this zone is down until it is found: all nodes may have restarted before
-    /// its notice was written.
+    /// its notice was written. So is a host on the [roll](Self::rolls) of another zone.
     pub fn lives(&self) -> Vec<MemberLife> {
         let mut all = self.witnessed_lives();
         let mut missing = Vec::from_iter(self.shared.known_members.lock().missing().cloned());
         // What an ephemeral node remembers may be long out of date.
         missing.retain(|known| known.zone.is_none() && !self.shared.lives.own.is_ephemeral);
-        for known in missing {
+        for known in missing.into_iter().chain(self.unlisted_far_hosts()) {
             if let Err(at) = all.binary_search_by(|member| member.node.cmp(&known.node))
                 && !self.shared.roster.lock().is_running(&known.node)
             {
                 let mut member = MemberLife::remembered(known);
-                member.zone = self.zone().cloned();
+                member.zone = member.zone.or_else(|| self.zone().cloned());
                 all.insert(at, member);
             }
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_protocol::feature::Feature;
+use bellwether_protocol::link_problem::LinkProblem;
 use bellwether_protocol::seed::{Contact, Seed, SeedStatus};
 use tokio::task::JoinSet;
 
@@ -75,7 +76,10 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     };
     let (mut status, mut due_in_log) = (Vec::new(), Vec::new());
     for seed in &mut *seeds {
-        let problem = seed.problem(contact, shared.advertise(), &shared.cluster, now);
+        let mut problem = seed.problem(contact, shared.advertise(), &shared.cluster, now);
+        if shared.zones.is_some() {
+            problem = problem.map(LinkProblem::between_zones);
+        }
         if let Some(problem) = &problem
             && is_alone
             && seed.is_due_in_log(problem, now)

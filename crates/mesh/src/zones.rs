@@ -32,7 +32,7 @@ use bellwether_message::{Epoch, Instance, NodeId, Source, ZoneName};
 use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::{Member, MemberState};
-use bellwether_protocol::zones::Directory;
+use bellwether_protocol::zones::{Directory, relays};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -178,6 +178,11 @@ impl Shared {
         zones.is_some_and(|zones| certified_zone(connection).as_ref() == Some(&zones.own))
     }
 
+    /// Chooses up to `count` of the `members` of one zone as its ends of the lines with `other`.
+    fn relays<'a>(&self, other: &ZoneName, members: impl IntoIterator<Item = &'a NodeId>, count: usize) -> Vec<NodeId> {
+        self.lives.servers_first(relays(other, members, usize::MAX), count)
+    }
+
     /// The members of all zones.
     pub(crate) fn all_members(&self) -> &watch::Sender<Vec<Member>> {
         self.zones.as_ref().map_or(&self.members, |zones| &zones.members)
@@ -200,22 +205,44 @@ impl Mesh {
         let own = self.zone()?;
         match self.shared.in_other_zone(node) {
             Some(other) => Some(other.remote.zone.clone()),
-            None => view::is_in_zone(&self.shared, node).then(|| own.clone()),
+            None if view::is_in_zone(&self.shared, node) => Some(own.clone()),
+            None if self.shared.has_member(|member| member.node == *node) => None,
+            None => self.shared.enrolled_zone(node).filter(|zone| zone != own),
         }
     }
 
-    /// The other zones, sorted by name.
+    /// The other zones, sorted by name. A zone with a [roll](Self::rolls) is listed until it is forgotten.
     pub fn other_zones(&self) -> Vec<OtherZone> {
         let Some(zones) = &self.shared.zones else {
             return Vec::new();
         };
-        let remotes: Vec<_> = zones.remotes.lock().values().cloned().collect();
-        let with_bytes = |remote: &Arc<Remote>| {
-            let mut status = remote.status(self.uptime());
-            status.received_bytes = remote.received.all();
-            status
+        let (remotes, rolls) = (zones.remotes.lock().clone(), self.rolls());
+        let names = BTreeSet::from_iter(remotes.keys().chain(rolls.keys()).filter(|zone| **zone != zones.own));
+        let status = |zone: &ZoneName| match remotes.get(zone) {
+            Some(remote) => remote.status(&zones.own, rolls.get(zone), self.uptime()),
+            None => Remote::unheard(zone, self.uptime()).status(&zones.own, rolls.get(zone), self.uptime()),
         };
-        remotes.iter().map(with_bytes).collect()
+        let all = names.into_iter().map(status);
+        all.filter(|other| other.state == "up" || !self.shared.is_zone_forgotten(&other.zone))
+            .collect()
+    }
+
+    /// Whether messages of another zone arrive.
+    pub fn is_zone_up(&self, zone: &ZoneName) -> bool {
+        let remote = self
+            .shared
+            .zones
+            .as_ref()
+            .and_then(|zones| zones.remotes.lock().get(zone).cloned());
+        remote.is_some_and(|remote| remote.is_up())
+    }
+
+    /// Whether a zone is known only from disk: no running node has lately had contact with it, as after a power cut of all sites.
+    pub fn is_zone_unheard(&self, zone: &ZoneName) -> bool {
+        self.shared
+            .zones
+            .as_ref()
+            .is_some_and(|zones| !zones.remotes.lock().contains_key(zone))
     }
 
     /// The members with which this node is linked itself, this node included: all but those of other zones.

@@ -54,6 +54,8 @@ named! {
         Carries = "carries",
         /// Keeps [history](crate::history), and answers requests for it. It depends on a setting.
         History = "history",
+        /// Chooses the holders of feeds with [servers first](crate::carrying::servers_first), once all candidates do.
+        ServersFirst = "servers-first",
     }
 }
 

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 
 use crate::roster::MAX_MEMBERS;
 
+/// The end of the advice about an address that does not answer.
+const OR_CARRY: &str = " If they cannot, start the seeds with --carry";
+
 /// Why a link is missing to or from the node at an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DialFailure {
@@ -66,10 +69,7 @@ impl LinkProblem {
         let (name, text) = match failure {
             DialFailure::NoAnswer => (
                 "no_answer",
-                format!(
-                    "no answer from {address}: does a node run there, and do firewalls let UDP pass? If they cannot, \
-                     start the seeds with --carry"
-                ),
+                format!("no answer from {address}: does a node run there, and do firewalls let UDP pass?{OR_CARRY}"),
             ),
             DialFailure::NoSocket(error) => ("no_socket", format!("this host cannot send to {address}: {error}")),
             DialFailure::OtherSecret => (
@@ -138,6 +138,13 @@ impl LinkProblem {
             ));
         }
         Self::of_dial(address, failure, own, cluster)
+    }
+
+    /// The problem with an address that may be in another zone, to which no carrier leads.
+    #[must_use]
+    pub fn between_zones(mut self) -> Self {
+        self.text.truncate(self.text.trim_end_matches(OR_CARRY).len());
+        self
     }
 
     fn loopback_only(text: String) -> Self {

@@ -6,6 +6,7 @@
 mod directory;
 mod listing;
 mod members;
+mod rolls;
 
 use bellwether_message::codec::{Decode, Encode};
 use bellwether_message::{NodeId, Pattern, ZoneName};
@@ -13,6 +14,7 @@ use bellwether_message::{NodeId, Pattern, ZoneName};
 pub use self::directory::{Directory, KnownZone, MAX_ZONES};
 pub use self::listing::{Line, LineState, Listed, ListedState, Listing, ListingFrame};
 pub use self::members::{Departure, RemoteMembers};
+pub use self::rolls::{Roll, RollChange, Rolls, RunningHost};
 use crate::copies::holders;
 
 /// First byte of a [`ZoneRequest`].

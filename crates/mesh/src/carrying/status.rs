@@ -1,10 +1,12 @@
 //! What a node tells about its carried links.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bellwether_message::NodeId;
 use bellwether_protocol::feature::Feature;
+use bellwether_protocol::life::{Life, MemberLife};
 use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::roster::Direction;
 
 use crate::mesh::Mesh;
 
@@ -43,17 +45,49 @@ impl Mesh {
             .collect()
     }
 
-    /// The carrier that was the last to lead to all these members, if it is not alive. It may be one of them.
-    pub fn lost_carrier_of<'a>(&self, members: impl IntoIterator<Item = &'a NodeId>) -> Option<NodeId> {
-        let carried = self.carried();
-        let mut of_each = members.into_iter().map(|member| carried.get(member));
-        let first = of_each
-            .next()?
-            .filter(|first| of_each.all(|other| other == Some(*first)))?;
-        let [carrier] = &first[..] else { return None };
+    /// The carriers that have a link to this node, each with whether that link is carried.
+    pub(crate) fn links_from_carriers(&self) -> BTreeMap<NodeId, bool> {
+        let mut links = {
+            let keeper = self.shared.carrying.keeper.lock();
+            let is_carried = |node: &NodeId| {
+                keeper
+                    .carried
+                    .get(node)
+                    .is_some_and(|peer| peer.directions.contains(&Direction::In))
+            };
+            BTreeMap::from_iter(keeper.carriers.keys().map(|node| (node.clone(), is_carried(node))))
+        };
+        links.retain(|node, _| self.shared.has_member(|row| row.node == *node && row.inbound));
+        links
+    }
+
+    /// The carriers that were the last to lead to these members, and may be among them. Empty if any of those carriers is alive,
+    /// or a member needed none. Carriers that are forgotten are left out.
+    pub fn lost_carriers_of<'a>(&self, members: impl IntoIterator<Item = &'a NodeId>) -> Vec<MemberLife> {
+        let (shared, carried, mut carriers) = (&self.shared, self.carried(), BTreeSet::<NodeId>::new());
+        for member in members {
+            // Links are not remembered over a restart, nor for longer than their members are listed.
+            let remembered = || {
+                let is_listed = shared.has_member(|row| row.node == *member);
+                shared
+                    .lives
+                    .carriers_of(&shared.own.node)
+                    .filter(|_| !is_listed)
+                    .map(Vec::from_iter)
+            };
+            match carried.get(member).cloned().or_else(remembered) {
+                Some(last) => carriers.extend(last),
+                None => return Vec::new(),
+            }
+        }
         let is_alive =
-            |row: &Member| row.node == *carrier && matches!(row.state, MemberState::Own | MemberState::Alive);
-        (!self.shared.has_member(is_alive)).then(|| carrier.clone())
+            |row: &Member| carriers.contains(&row.node) && matches!(row.state, MemberState::Own | MemberState::Alive);
+        if carriers.is_empty() || shared.has_member(is_alive) {
+            return Vec::new();
+        }
+        let mut lost = self.lives();
+        lost.retain(|carrier| carriers.contains(&carrier.node) && carrier.life != Life::Forgotten);
+        lost
     }
 
     /// Metrics of the tunnels.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::{Instance, NodeId, Place};
-use bellwether_protocol::copies::{Duty, GoneNodes, holders};
+use bellwether_protocol::copies::{Duty, GoneNodes};
 use bellwether_protocol::member::MemberState;
 use bellwether_store::{AgeClock, CopyMetrics, FeedLog, Retention};
 use tokio::time::{Instant, timeout};
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::find::{Found, ask_all};
 use super::follow::follow;
 use super::kept::Kept;
-use super::{Copies, can_copy, candidates, holders_of_own, knows_copies};
+use super::{Copies, can_copy, candidates, holders_of, holders_of_own, knows_copies};
 use crate::blocking::blocking;
 use crate::shared::Shared;
 
@@ -112,7 +112,7 @@ impl Manager<'_> {
         let writers: BTreeSet<NodeId> = running.chain(copied).chain(kept).collect();
         let mut is_waiting = false;
         for writer in writers.into_iter().filter(|writer| writer != own) {
-            let chosen = holders(&writer, &candidates, count);
+            let chosen = holders_of(shared, &writer, &candidates, count);
             let of_writer = found.iter().filter(|found| found.holding.node == writer.as_str());
             let held: Vec<_> = of_writer.map(|Found { holder, holding }| (holder, holding)).collect();
             let may_grow = present.contains(&writer) && can_copy(shared, &writer);

@@ -381,7 +381,9 @@ fn candidates(mesh: &Mesh) -> Vec<Candidate> {
             && member.state != MemberState::Down
             && shared.lives.of(member) == Some(Life::Alive)
     });
+    let undialable = mesh.undialable();
     let candidate = |node| Candidate {
+        is_undialable: undialable.contains(&node),
         shares_domain: shared.lives.shares_domain(&node),
         node,
     };

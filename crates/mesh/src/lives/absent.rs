@@ -41,8 +41,11 @@ impl Mesh {
             }
         }
         unreached.extend(self.unlinked().into_iter().map(|other| (other.node, other.epoch)));
+        if !self.is_limited_to_zone {
+            unreached.extend(self.unlisted_far_hosts().into_iter().map(|far| (far.node, far.epoch)));
+        }
         if lacks_zone {
-            // No notices come from a zone that is cut off, and only two of its members are remembered.
+            // Only two members of a zone are remembered, and it has no roll while the registrar is of an earlier release.
             let far = self.shared.sources.all().into_iter().filter(|far| far.is_relayed);
             unreached.extend(far.map(|far| (far.source.node.clone(), far.source.epoch)));
         }

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::PublishedUntil;
-use bellwether_message::{Instance, NodeId};
+use bellwether_message::{Instance, NodeId, ZoneName};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::life::{Life, MemberLife, Notice, Parting};
 use bellwether_protocol::member::MemberState;
 use futures_core::future::BoxFuture;
+use serde_json::Value;
 
+use super::notice_entry;
 use crate::mesh::Mesh;
 use crate::questions::Subject;
 use crate::records::register::Record;
@@ -20,7 +22,7 @@ const NOTICES: Subject<Vec<Record>, ()> = Subject::new("notices", Lane::Urgent).
 /// Asks a node to stop. Answered with whether its program does that.
 const STOP: Subject<(), bool> = Subject::new("stop", Lane::Urgent).within(Duration::from_secs(3));
 
-/// Why a member cannot be forgotten.
+/// Why a member or a zone cannot be forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForgetError {
@@ -39,9 +41,36 @@ pub enum ForgetError {
         /// The member.
         node: NodeId,
     },
+    /// No zone has this name.
+    #[error("`{zone}` is no zone of the mesh: `bellwether members` lists them")]
+    UnknownZone {
+        /// The name.
+        zone: ZoneName,
+    },
+    /// The zone runs, or has not been away for long enough to tell.
+    #[error(
+        "the zone `{zone}` has neither stopped nor is it unreachable: run `bellwether leave --forget` at its nodes"
+    )]
+    ZoneRuns {
+        /// The zone.
+        zone: ZoneName,
+    },
+    /// Only another zone can tell whether the zone runs.
+    #[error("the zone `{zone}` was never reached from here, and may be running: forget it at a node of `{reached_by}`")]
+    ZoneApart {
+        /// The zone.
+        zone: ZoneName,
+        /// A zone that has reached it.
+        reached_by: ZoneName,
+    },
 }
 
-fn notice_about(member: &MemberLife, parting: Parting, mesh: &Mesh, back_within: Option<Duration>) -> Notice {
+pub(super) fn notice_about(
+    member: &MemberLife,
+    parting: Parting,
+    mesh: &Mesh,
+    back_within: Option<Duration>,
+) -> Notice {
     let since = mesh.shared.broker.timestamp();
     Notice {
         epoch: member.epoch,
@@ -74,7 +103,16 @@ impl Mesh {
 
     /// Writes and publishes notices at once. The result waits until the members that answer have them.
     fn tell(&self, notices: Vec<(NodeId, Option<Notice>)>, to: impl Fn(&NodeId) -> bool) -> BoxFuture<'static, ()> {
-        let records = self.shared.write_notices(notices, self.shared.broker.timestamp());
+        self.tell_entries(notices.into_iter().map(notice_entry).collect(), to)
+    }
+
+    /// Like [`tell`](Self::tell), for any keys of the register.
+    pub(super) fn tell_entries(
+        &self,
+        entries: Vec<(String, Option<Value>)>,
+        to: impl Fn(&NodeId) -> bool,
+    ) -> BoxFuture<'static, ()> {
+        let records = self.shared.write_entries(entries, self.shared.broker.timestamp());
         self.publish_notices();
         let told = self
             .with_notices()

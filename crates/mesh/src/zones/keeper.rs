@@ -9,7 +9,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::{Instance, ZoneName};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::link_problem::{DialFailure, LinkProblem};
-use bellwether_protocol::zones::{LineState, Listed, ListedState, Listing, ZoneRequest, relays};
+use bellwether_protocol::zones::{LineState, Listed, ListedState, Listing, ZoneRequest};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -82,7 +82,7 @@ impl LineKeeper<'_> {
     async fn run(&self) {
         let mut connected = self.connect(None).await;
         // The first address was that of any node. Lines to the nodes that rank first spread the load.
-        let first = relays(&self.zones.own, connected.listing.living(), 1).pop();
+        let first = self.shared.relays(&self.zones.own, connected.listing.living(), 1).pop();
         let first = first.filter(|first| *first != connected.line.peer.node && !connected.line.is_offered);
         if let Some(address) = first.and_then(|first| connected.listing.address(&first)) {
             let within = DIAL_EVERY.0 + connected.line.connection.rtt() * 5;
@@ -173,7 +173,7 @@ impl LineKeeper<'_> {
     /// The addresses of the zone: its last known members by their rank, and the addresses in the directory.
     fn addresses(&self) -> Vec<SocketAddr> {
         let listing = self.state.listing.borrow().clone();
-        let ranked = relays(&self.zones.own, listing.living(), usize::MAX);
+        let ranked = self.shared.relays(&self.zones.own, listing.living(), usize::MAX);
         let mut addresses: Vec<_> = ranked.iter().filter_map(|node| listing.address(node)).collect();
         let now = self.shared.started.elapsed();
         let mut known = self
@@ -193,7 +193,7 @@ impl LineKeeper<'_> {
         let (name, text) = match failure {
             Some((address, failure)) => {
                 let problem = LinkProblem::of_member(*address, failure, shared.advertise(), &shared.cluster);
-                (problem.name, problem.text)
+                (problem.name, problem.between_zones().text)
             }
             None => (
                 "no_address",

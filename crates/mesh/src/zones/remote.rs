@@ -12,7 +12,7 @@ use bellwether_protocol::backoff::Backoff;
 use bellwether_protocol::known_members::KnownMember;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::MemberState;
-use bellwether_protocol::zones::{Line, LineState, Listing, RELAYS, RemoteMembers, ZoneRequest, relays};
+use bellwether_protocol::zones::{Line, LineState, Listing, RELAYS, RemoteMembers, Roll, ZoneRequest};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::DropGuard;
@@ -73,7 +73,7 @@ impl Received {
         }
     }
 
-    pub(super) fn all(&self) -> BTreeMap<Instance, u64> {
+    fn all(&self) -> BTreeMap<Instance, u64> {
         let totals = self.0.iter().map(|total| total.load(Ordering::Relaxed));
         Instance::ALL
             .into_iter()
@@ -94,6 +94,33 @@ impl Zones {
 }
 
 impl Remote {
+    fn new(zone: &ZoneName, was_up_earlier: bool, away_since: Duration) -> Self {
+        Self {
+            zone: zone.clone(),
+            way: watch::Sender::default(),
+            members: Mutex::default(),
+            received: Arc::default(),
+            duplicates: Mutex::default(),
+            without_line: Mutex::default(),
+            contact: Mutex::new(Contact {
+                relay: None,
+                line: Line::default(),
+                was_up: false,
+                was_up_earlier,
+                away_since: Some(away_since),
+                problem: None,
+            }),
+        }
+    }
+
+    /// A zone of which only the roll is known. It has no relay: seeds and remembered members are dialed to find it.
+    pub(super) fn unheard(zone: &ZoneName, now: Duration) -> Self {
+        let remote = Self::new(zone, false, Duration::ZERO);
+        let text = "none of its nodes has answered: do they run, and is a seed in that zone?";
+        remote.contact.lock().problem = (now >= UNREACHABLE_AFTER).then(|| ("no_answer".to_owned(), text.to_owned()));
+        remote
+    }
+
     pub(super) fn is_up(&self) -> bool {
         self.contact.lock().away_since.is_none()
     }
@@ -104,7 +131,7 @@ impl Remote {
         contact.away_since.is_none() || contact.problem.is_some()
     }
 
-    pub(super) fn status(&self, now: Duration) -> OtherZone {
+    pub(super) fn status(&self, own: &ZoneName, roll: Option<&Roll>, now: Duration) -> OtherZone {
         let contact = self.contact.lock().clone();
         let mut status = OtherZone::new(self.zone.clone());
         let has_stopped = {
@@ -112,8 +139,9 @@ impl Remote {
             let states: Vec<_> = members.members().map(|(member, _)| member.state).collect();
             status.nodes = states.len();
             status.nodes_up = states.iter().filter(|state| **state != MemberState::Down).count();
-            members.has_stopped()
+            roll.map_or(members.has_stopped(), Roll::has_stopped)
         };
+        status.received_bytes = self.received.all();
         status.relay = contact.relay;
         status.duplicates = self.duplicates.lock().clone();
         let Some(since) = contact.away_since else {
@@ -138,7 +166,9 @@ impl Remote {
         match contact.problem.or_else(silent) {
             _ if has_stopped => status.state = "stopped".to_owned(),
             Some((reason, mut problem)) => {
-                status.never_reached = !contact.was_up && !contact.was_up_earlier;
+                let roll = roll.filter(|roll| roll.reached_by.contains(own));
+                status.nodes = status.nodes.max(roll.map_or(0, |roll| roll.lost().len()));
+                status.never_reached = !contact.was_up && !contact.was_up_earlier && roll.is_none();
                 if status.never_reached {
                     problem = format!("never reached from here, so no messages pass between the two zones: {problem}");
                 }
@@ -233,22 +263,7 @@ impl RelayChoice {
     pub(super) fn new(shared: &Arc<Shared>, zones: &Arc<Zones>, zone: &ZoneName) -> Self {
         let is_there = |member: &KnownMember| member.zone.as_ref() == Some(zone);
         let was_up_earlier = shared.known_members.lock().expected().any(is_there);
-        let remote = Arc::new(Remote {
-            zone: zone.clone(),
-            way: watch::Sender::default(),
-            members: Mutex::default(),
-            received: Arc::default(),
-            duplicates: Mutex::default(),
-            without_line: Mutex::default(),
-            contact: Mutex::new(Contact {
-                relay: None,
-                line: Line::default(),
-                was_up: false,
-                was_up_earlier,
-                away_since: Some(shared.started.elapsed()),
-                problem: None,
-            }),
-        });
+        let remote = Arc::new(Remote::new(zone, was_up_earlier, shared.started.elapsed()));
         let reading = {
             let (shared, zones, zone, ways) = (shared.clone(), zones.clone(), zone.clone(), remote.way.subscribe());
             async move { reading::read_all(&shared, &zones, &zone, Inbox::Node, ways).await }
@@ -267,7 +282,7 @@ impl RelayChoice {
     pub(super) fn rank(&mut self, shared: &Arc<Shared>, zones: &Arc<Zones>, living: &[Source]) {
         let zone = &self.remote.zone;
         let mut before = std::mem::take(&mut self.candidates);
-        for node in relays(zone, living.iter().map(|source| &source.node), RELAYS) {
+        for node in shared.relays(zone, living.iter().map(|source| &source.node), RELAYS) {
             let Some(source) = living.iter().find(|source| source.node == node) else {
                 continue;
             };
@@ -278,7 +293,7 @@ impl RelayChoice {
     }
 
     /// Chooses among the candidates, and applies the listing of the one in use.
-    pub(super) fn update(&mut self, zones: &Zones, now: Duration) {
+    pub(super) fn update(&mut self, shared: &Shared, zones: &Zones, now: Duration) {
         let without_line = self.candidates.iter().filter(|candidate| !candidate.is_up());
         *self.remote.without_line.lock() = without_line.map(|candidate| candidate.source.node.clone()).collect();
         let place = match self.candidates.as_slice() {
@@ -309,7 +324,7 @@ impl RelayChoice {
         if chosen.is_up() && self.contact_at.is_none_or(|at| now.saturating_sub(at) >= CONTACT_EVERY) {
             self.contact_at = Some(now);
             let listing = chosen.listing.borrow().clone();
-            let first = relays(&zones.own, listing.living(), CONTACTS);
+            let first = shared.relays(&zones.own, listing.living(), CONTACTS);
             for address in first.iter().rev().filter_map(|node| listing.address(node)) {
                 zones.on_contact(&remote.zone, address, now);
             }

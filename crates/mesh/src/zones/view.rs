@@ -1,6 +1,6 @@
 //! The view of all zones: joins the members of this zone with those of the others, and completes the first join.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -110,7 +110,7 @@ impl View<'_> {
             if must_rank {
                 choice.rank(shared, zones, &self.living);
             }
-            choice.update(zones, now);
+            choice.update(shared, zones, now);
             has_changed |= choice.remote.members.lock().take_changed();
         }
         if has_changed {
@@ -157,7 +157,13 @@ impl View<'_> {
 
     /// Begins to read new zones, and ends those that are forgotten. Returns whether there were any.
     fn follow_directory(&mut self) -> bool {
-        let known = self.other_zones();
+        let mut known = BTreeSet::from_iter(self.other_zones());
+        known.extend(
+            self.choices
+                .keys()
+                .filter(|zone| self.shared.expects_zone(zone))
+                .cloned(),
+        );
         if known.iter().eq(self.choices.keys()) {
             return false;
         }

@@ -21,6 +21,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 pub struct Candidate {
     /// Its name.
     pub node: NodeId,
+    /// Whether its carriers cannot dial it.
+    pub is_undialable: bool,
     /// Whether it fails together with the writer.
     pub shares_domain: bool,
 }
@@ -36,7 +38,13 @@ impl HolderChoice {
     /// The node to send to now, if there is any.
     pub fn choose(&mut self, writer: &NodeId, candidates: &[Candidate], now: Duration) -> Option<NodeId> {
         self.failed_at.retain(|_, at| now < *at + AVOIDED_FOR);
-        let drawback = |of: &Candidate| (self.failed_at.get(&of.node).copied(), of.shares_domain);
+        let drawback = |of: &Candidate| {
+            (
+                self.failed_at.get(&of.node).copied(),
+                of.is_undialable,
+                of.shares_domain,
+            )
+        };
         let least = candidates.iter().map(drawback).min()?;
         if least.0.is_some() && self.failed_at.values().any(|at| now < *at + RETRY_AFTER) {
             return None;

@@ -68,6 +68,7 @@ fn a_running_writer_is_passed_over_only_for_what_it_lacks() {
 fn the_holder_is_in_another_domain_unless_that_fails() {
     let all = [("a", true), ("b", false), ("c", true)].map(|(name, shares_domain)| Candidate {
         node: node(name),
+        is_undialable: false,
         shares_domain,
     });
     let (mut choice, writer) = (HolderChoice::default(), node("w"));

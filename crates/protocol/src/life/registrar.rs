@@ -34,6 +34,8 @@ pub struct Traits {
     pub is_ephemeral: bool,
     /// Whether it may be a voter of streams.
     pub may_vote: bool,
+    /// Whether its release gives duties to [servers first](crate::carrying::servers_first).
+    pub puts_servers_first: bool,
     /// Its setting `domain`.
     pub domain: Option<ZoneName>,
 }

@@ -12,6 +12,7 @@ pub const MAX_ZONES: usize = 128;
 /// Maximum number of addresses of one zone. When full, the one with the oldest contact goes.
 const ADDRESSES: usize = 4;
 /// An address is forgotten once no node has had contact with it for this long, and a zone with its last address.
+/// The [roll](super::Roll) of that zone stays.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A zone, as nodes tell each other of it.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use self::profiles::Departures;
 pub(crate) use self::profiles::OwnProfile;
 pub(crate) use self::records::Records;
+pub(crate) use self::verdicts::lost_with_zone;
 pub(super) use self::verdicts::{Escalations, MergedHosts};
 use crate::alerts::AlertsPart;
 use crate::alerts::team::remove_former_urls;

@@ -11,13 +11,14 @@ use serde_json::json;
 
 use crate::context::Context;
 use crate::reporters::ReportersPart;
+use crate::reporters::members::{is_about_carrier, needed_carriers};
 use crate::rules::budget::Budget;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// A node that has just started gives members that stopped before it this long, because the whole mesh may be starting.
 pub(super) const OTHERS_START_WITHIN: Duration = Duration::from_secs(600);
 /// A lasting node that has not joined within this time goes by what it remembers.
-const JOINED_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(30);
 /// An ephemeral member is remembered for this long after it has gone, since its last alerts may still be on their way.
 const KEEP_EPHEMERAL: Duration = Duration::from_secs(60);
 /// Alerts that are searched for those about forgotten members: 500 in a second.
@@ -35,7 +36,7 @@ pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
     loop {
         ticks.tick().await;
         let mut absent = mesh.absent_lives();
-        absent.retain(|member| is_of_own_zone(&mesh, member));
+        absent.retain(|member| is_reported_here(&mesh, member));
         report_stopped(&node, &mesh, &absent);
         report_crashing(&node, &mesh);
         if node.uptime() >= search_at {
@@ -100,30 +101,54 @@ impl Ephemeral {
 pub(crate) fn reports_as_overdue(node: &Context, mesh: &Mesh, member: &MemberLife) -> bool {
     let now = node.now();
     let had_time = member.since >= Some(now.before(node.uptime())) || node.uptime() >= OTHERS_START_WITHIN;
-    member.is_overdue(now) && had_time && is_of_own_zone(mesh, member) && mesh.reports_on(&member.node)
+    member.is_overdue(now) && had_time && is_reported_here(mesh, member) && mesh.reports_on(&member.node)
 }
 
-fn is_of_own_zone(mesh: &Mesh, member: &MemberLife) -> bool {
-    member
+/// Whether this node's zone reports on an absent member. For a zone that was shut down, the first zone that has reached it does.
+fn is_reported_here(mesh: &Mesh, member: &MemberLife) -> bool {
+    let Some((theirs, own)) = member
         .zone
         .as_ref()
         .zip(mesh.zone())
-        .is_none_or(|(theirs, own)| theirs == own)
+        .filter(|(theirs, own)| theirs != own)
+    else {
+        return true;
+    };
+    if member.life == Life::Forgotten {
+        return !mesh.is_zone_up(theirs);
+    }
+    mesh.rolls().get(theirs).is_some_and(|roll| {
+        roll.has_stopped()
+            && roll
+                .reached_by
+                .iter()
+                .find(|zone| *zone == own || mesh.is_zone_up(zone))
+                == Some(own)
+    })
 }
 
 fn report_stopped(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
     let now = node.now();
-    let overdue = absent.iter().filter(|member| reports_as_overdue(node, mesh, member));
+    let needed = needed_carriers(node, mesh, absent);
+    let is_needed = |member: &MemberLife| needed.iter().any(|carrier| carrier.subject == member.node.as_str());
+    let overdue = absent
+        .iter()
+        .filter(|member| reports_as_overdue(node, mesh, member) && !is_needed(member));
     let problems = overdue.map(|MemberLife { node, since, .. }| {
         let since = since.unwrap_or(Timestamp::from_millis(0));
         let words =
             format!("Node {node} stopped at {since}, and is not back: start it, or run `bellwether forget {node}`");
         Problem::new(Kind::NodeStopped, node, words).context(json!({"node": node}))
     });
-    node.keeper().report(Kind::NodeStopped, problems, |alert| {
-        let mut lives = mesh.witnessed_lives().into_iter();
-        lives.any(|member| member.node.as_str() == alert.subject && !member.is_overdue(now))
-    });
+    node.keeper()
+        .report(Kind::NodeStopped, problems.chain(needed.clone()), |alert| {
+            // A guest that has restarted does not know yet whom it misses.
+            let is_missed = |member: &MemberLife| {
+                member.is_overdue(now) || (is_about_carrier(alert) && member.life == Life::Stopped)
+            };
+            let mut lives = mesh.witnessed_lives().into_iter();
+            lives.any(|member| member.node.as_str() == alert.subject && !is_missed(&member))
+        });
 }
 
 fn report_crashing(node: &ReportersPart, mesh: &Mesh) {
@@ -165,7 +190,10 @@ fn end_alerts_of_unknown(node: &ReportersPart, mesh: &Mesh) {
     let first = lives.iter().find(|member| member.life.runs() && !member.is_ephemeral);
     let sees_all = mesh.has_joined()
         && !node.standing.is_smaller_side()
-        && mesh.other_zones().iter().all(|zone| zone.state == "up");
+        && mesh
+            .other_zones()
+            .iter()
+            .all(|zone| matches!(&*zone.state, "up" | "stopped"));
     if first.is_none_or(|first| first.node != *node.id()) || !sees_all || !node.keeper().is_ready() {
         return;
     }

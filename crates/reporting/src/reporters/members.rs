@@ -24,6 +24,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use self::guests::GuestPages;
+pub(super) use self::guests::{is_about_carrier, needed_carriers};
 use self::messages::{cluster_health, cluster_membership, read_report};
 use self::pages::{GroupPage, SidePage};
 use self::witnesses::Witnesses;

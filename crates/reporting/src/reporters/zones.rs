@@ -1,5 +1,6 @@
 //! Reports problems with other zones: one alert for the zone, and none for its nodes, which that zone reports itself.
 //! A zone that is unreachable is reported by one of the others, not by each, and only by one that has reached it before.
+//! That alert pages for the hosts on the roll of the zone, and stays until the zone is back or forgotten.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +12,9 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::OpenAlert;
+use crate::alerts::silences::lost_with_zone;
 use crate::reporters::ReportersPart;
+use crate::reporters::lives::{JOINED_WITHIN, OTHERS_START_WITHIN};
 
 /// Interval at which the zones are looked at.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -21,10 +24,12 @@ const AWAY_MS: u64 = Kind::ZoneUnreachable.row().delay.as_millis() as u64;
 const LEFT_TO_FIRST_MS: u64 = 6_000;
 /// Field of an alert's context that earlier versions lack: the zone was reached before.
 const REACHED: &str = "reached_before";
+/// Hosts in the context of an alert, which has 1 KiB. Routes and silences go by the whole roll.
+const MAX_LISTED: usize = 8;
 
 /// Follows the other zones. The first living node of each zone raises the alerts.
 pub(super) async fn run(node: ReportersPart, mesh: Mesh, own: ZoneName) {
-    mesh.joined().await;
+    node.joined_or_up_for(JOINED_WITHIN).await;
     let (mut ticks, keeper) = (node.interval(PERIOD), node.keeper());
     let mut known = BTreeSet::new();
     loop {
@@ -35,16 +40,24 @@ pub(super) async fn run(node: ReportersPart, mesh: Mesh, own: ZoneName) {
             .filter(|member| member.state != MemberState::Down);
         let first = living.find(|member| mesh.zone_of(&member.node).is_some());
         let is_first = first.is_some_and(|first| first.node == *node.id());
-        let zones = mesh.other_zones();
+        let mut zones = mesh.other_zones();
+        // After a power cut of all sites, a zone gets as long to start as a host does.
+        for zone in zones.iter_mut().filter(|_| node.uptime() < OTHERS_START_WITHIN) {
+            if mesh.is_zone_unheard(&zone.zone) {
+                zone.away_ms = 0;
+            }
+        }
         known.extend(zones.iter().map(|zone| zone.zone.to_string()));
         // An alert stays with the node that has raised it, until its problem is over.
         let problems = if is_first {
-            problems(&node, &own, &zones)
+            let problems = problems(&node, &own, &zones).into_iter();
+            problems.map(|problem| with_hosts(&mesh, problem)).collect()
         } else {
             Vec::new()
         };
         let zone_named = |name: &str| zones.iter().find(|zone| zone.zone.as_str() == name);
-        let is_forgotten = |name: &str| zone_named(name).is_none() && known.contains(name);
+        let is_forgotten =
+            |name: &str| zone_named(name).is_none() && (known.contains(name) || mesh.is_zone_forgotten(name));
         for kind in [Kind::ZoneUnreachable, Kind::ZoneSlow, Kind::ZoneDuplicateNames] {
             let of_kind = problems.iter().filter(|problem| problem.kind == kind).cloned();
             keeper.report(kind, of_kind, |alert| {
@@ -69,7 +82,8 @@ fn problems(node: &ReportersPart, own: &ZoneName, zones: &[OtherZone]) -> Vec<Pr
         .filter(|zone| is_isolated && zone.away_ms >= AWAY_MS)
         .map(|zone| {
             let words = format!("zone {own} reaches no other zone: {}", zone.problem);
-            Problem::new(Kind::ZoneUnreachable, own, words).context(json!({"zone": own, "from": own}))
+            let remedy = "check the line of this site, and whether the other zones run";
+            Problem::new(Kind::ZoneUnreachable, own, words).context(json!({"zone": own, "from": own, "remedy": remedy}))
         });
     let mut problems = Vec::from_iter(isolation);
     let is_first_zone = !zones.iter().any(|zone| zone.state == "up" && zone.zone < *own);
@@ -94,6 +108,15 @@ fn problems(node: &ReportersPart, own: &ZoneName, zones: &[OtherZone]) -> Vec<Pr
         }));
     }
     problems
+}
+
+fn with_hosts(mesh: &Mesh, problem: Problem) -> Problem {
+    let mut hosts = lost_with_zone(mesh, &problem.key());
+    hosts.truncate(MAX_LISTED);
+    match hosts.is_empty() {
+        true => problem,
+        false => problem.context(json!({"hosts": hosts})),
+    }
 }
 
 fn is_over(kind: Kind, alert: &OpenAlert, zone: &OtherZone) -> bool {

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | of a service or a program | each host that has the problem | the service that it names |
 //! | about a host, such as its loss or its disk | that host | for a route, all services of the host; for a silence, none |
-//! | about the loss of several hosts, or a cut | the hosts that are missing | likewise |
+//! | about the loss of several hosts or of a zone, or a cut | the hosts that are missing | likewise |
 //! | of a service that was shut down with its hosts | these hosts | that service |
 //! | of Prometheus | the member that its label `node` or `instance` means | its label `service`, or else as for a host |
 //! | about the mesh, such as a stream | none: any node may have reported it | none |
@@ -217,6 +217,7 @@ impl Scope {
         let names_node = alert.context.contains_key("node");
         match Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) {
             Some(Kind::NodesLost | Kind::ServiceStopped) => Self::Losses("nodes"),
+            Some(Kind::ZoneUnreachable) if alert.context.contains_key("hosts") => Self::Losses("hosts"),
             // A node cannot tell a cut from the failure of all others. A silence for itself must not hide that failure.
             Some(Kind::NodeCutOff) => Self::Losses("missing"),
             Some(Kind::NodeFailure) if alert.affected_node == alert.node.as_str() => Self::Losses("missing"),

@@ -2,7 +2,7 @@
 
 use bellwether_catalogue::alert::PAGED_AS;
 use bellwether_mesh::Mesh;
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, Severity};
 use bellwether_problems::{Kind, Problem};
 use serde_json::Value;
 
@@ -17,20 +17,29 @@ impl Keeper {
         if let Some(key) = side.filter(|_| blames_others(problem.kind)) {
             return Cause::Paged(key);
         }
-        if let Some(carrier) = self.lost_carrier(problem) {
-            return self.loss_of(Kind::NodeFailure, &carrier);
+        if let Some(mesh) = self.node.mesh().filter(|_| problem.kind == Kind::LinkMissing)
+            && let Some(cause) = self.loss_of_carriers(mesh.unlinked().iter().map(|other| &other.node))
+        {
+            return cause;
         }
-        let of_node = |node| {
+        let of_node = |node: &NodeId| {
             let causes = problem.kind.row().explained_by.iter();
-            causes.map(|kind| self.loss_of(*kind, node)).max().unwrap_or_default()
+            match causes.map(|kind| self.loss_of(*kind, node)).max().unwrap_or_default() {
+                // A guest that has started without its carriers has no alerts about the nodes behind them.
+                Cause::None if blames_others(problem.kind) => self.loss_of_carriers([node]).unwrap_or_default(),
+                cause => cause,
+            }
         };
         Cause::of_all(problem.nodes.iter().map(of_node))
     }
 
-    /// If the problem is a missing link: the lost carrier of all links that this node lacks.
-    fn lost_carrier(&self, problem: &Problem) -> Option<NodeId> {
-        let mesh = self.node.mesh().filter(|_| problem.kind == Kind::LinkMissing)?;
-        mesh.lost_carrier_of(mesh.unlinked().iter().map(|other| &other.node))
+    /// The alert about one of the carriers that have led to these nodes, if all those carriers are lost.
+    fn loss_of_carriers<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Option<Cause> {
+        let carriers = self.node.mesh()?.lost_carriers_of(nodes);
+        carriers
+            .iter()
+            .map(|carrier| self.loss_of(Kind::NodeFailure, &carrier.node))
+            .max()
     }
 
     /// Whether an alert of this kind says why a node does not answer.
@@ -44,7 +53,15 @@ impl Keeper {
             Kind::NodeFailure => {
                 let key = kind.key(node.as_str());
                 let failure = alerts.book.lock().ongoing_of(&key).next().as_ref().map(paged);
-                failure.or_else(|| self.planned_absence(node))
+                // The stop of the last carrier pages.
+                let stop = || {
+                    let (key, book) = (Kind::NodeStopped.key(node.as_str()), alerts.book.lock());
+                    book.ongoing_of(&key)
+                        .find(|alert| alert.severity >= Severity::Error)
+                        .as_ref()
+                        .map(paged)
+                };
+                failure.or_else(stop).or_else(|| self.planned_absence(node))
             }
             // One alert stands for several missing links, and need not name this node.
             Kind::LinkMissing if self.is_unlinked(node) => first(&|_| true).or(Some(Cause::Pending)),

@@ -59,8 +59,10 @@ impl Keeper {
             let member = NodeId::new(&problem.subject).ok().zip(context["epoch"].as_u64());
             integration.id_from = member.and_then(|(node, epoch)| self.node.state.id_of_failure(&node, Epoch(epoch)));
         }
-        // Both ends of a link may raise its alert, and send it to an on-call service, before they hear of each other.
-        if problem.kind == Kind::LinkMissing && !problem.context.contains_key(PAGED_AS) {
+        // Both ends of a link may raise its alert, and send it to an on-call service, before they hear of each other. So may
+        // all guests of a stopped carrier.
+        let is_of_carrier = problem.kind == Kind::NodeStopped && problem.severity >= Severity::Error;
+        if (problem.kind == Kind::LinkMissing || is_of_carrier) && !problem.context.contains_key(PAGED_AS) {
             let key = problem.key();
             integration.id_from = self.node.state.book.lock().shared_id(&key, &key);
         }

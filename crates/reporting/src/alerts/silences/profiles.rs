@@ -86,10 +86,12 @@ impl Departures {
     }
 }
 
-/// The names of all members, also of the absent ones.
+/// The names of all members, also of the absent ones, and of those in zones that this node never reaches.
 pub(super) fn all_members(node: &Context) -> BTreeSet<String> {
     let others = node.mesh().into_iter().flat_map(Mesh::others);
+    let rolls = node.mesh().map(Mesh::rolls).unwrap_or_default();
     others
+        .chain(rolls.values().flat_map(|roll| roll.hosts().cloned()))
         .chain([node.id().clone()])
         .map(|member| member.to_string())
         .collect()

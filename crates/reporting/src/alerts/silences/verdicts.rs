@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS};
 use bellwether_mesh::{Life, Mesh, RegisterState};
-use bellwether_message::Digest;
 use bellwether_message::views::{Silence, SilenceState};
+use bellwether_message::{Digest, NodeId};
+use bellwether_problems::Kind;
 
 use crate::alerts::{AlertView, AlertsPart};
 use crate::rules::alert_book::{AlertBook, Ongoing};
@@ -73,6 +74,13 @@ impl AlertsPart {
             ))
         };
         let mut lost = self.state.of_type(NODE_FAILURE, part);
+        for key in self
+            .state
+            .of_type(Kind::ZoneUnreachable.name(), |alert| Some(alert.key.to_owned()))
+        {
+            let of_zone = self.mesh().map(|mesh| lost_with_zone(mesh, &key)).unwrap_or_default();
+            lost.extend(of_zone.into_iter().map(|host| (key.clone(), host)));
+        }
         let side = self.standing.side.lock();
         lost.extend(
             side.missed
@@ -84,6 +92,19 @@ impl AlertsPart {
         }
         hosts
     }
+}
+
+/// The hosts for which the alert with the key `zone_unreachable:FROM:ZONE` pages. Without `:ZONE`, it is about all other zones.
+pub(crate) fn lost_with_zone(mesh: &Mesh, key: &str) -> Vec<NodeId> {
+    let Some(subject) = key.strip_prefix(&Kind::ZoneUnreachable.key("")) else {
+        return Vec::new();
+    };
+    let rolls = mesh.rolls();
+    let meant = rolls.iter().filter(|(zone, roll)| match subject.split_once(':') {
+        Some((_, about)) => zone.as_str() == about,
+        None => !roll.has_stopped() && roll.reached_by.iter().any(|from| from.as_str() == subject),
+    });
+    meant.flat_map(|(_, roll)| roll.lost()).cloned().collect()
 }
 
 /// The [merged hosts](AlertBook::merged_hosts) of all alerts, by key. Only alerts that have changed are read again.

@@ -79,9 +79,8 @@ impl Reporter {
         let side = self.lasting.iter().filter(|member| member.state != Liveness::Down);
         let side: Vec<NodeId> = side.map(|member| member.node.clone()).collect();
         let mut new = self.missed.add(unreported(node, lost.clone()));
-        if let Some(carrier) = self.guest_pages.on_cut_off(node, &lost) {
-            node.standing.side.lock().key = Some(key(NODE_FAILURE, carrier.as_str()));
-            new.remove(&carrier);
+        if let Some(cause) = self.guest_pages.on_cut_off(node, &lost, &mut new) {
+            node.standing.side.lock().key = Some(cause);
         } else {
             node.standing.side.lock().key = SidePage::key_of(&side);
             self.side_page.on_verdict(node, side);
