@@ -307,10 +307,12 @@ impl NodeContext {
                 .extend(member.domain.map(|domain| (member.node, domain)));
         }
         add_impairments(self, &mut placement);
+        placement.undialable = mesh.undialable();
         let mut ranked = mesh.ranked_in_zone(&stream.to_string());
         ranked.retain(|node| {
             node != self.own() && !placement.going.contains_key(node) && !self.lacks(node, Feature::StreamCopies)
         });
+        ranked.sort_by_key(|node| placement.undialable.contains(node));
         let prospects = ranked
             .into_iter()
             .filter(|_| !mesh.stops_with_all())

@@ -122,7 +122,7 @@ impl Router {
     fn other_home(&self, id: StreamId, new_home: NewHome) -> Option<NodeId> {
         let placement = self.node.placement(id);
         if new_home != NewHome::Named
-            && let Some(home) = placement.directly_linked_home(self.node.own())
+            && let Some(home) = placement.better_home(self.node.own())
         {
             return Some(home.clone());
         }

@@ -42,6 +42,8 @@ pub struct Outlook {
     pub unlinked: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// The nodes with which a member says that a link is carried.
     pub carried: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// The members that their carriers cannot dial. They come last, even if their links with each other are direct.
+    pub undialable: BTreeSet<NodeId>,
     /// Number of the other members that may vote and are expected to stay, also if they are absent.
     pub lasting_voters: usize,
 }
@@ -110,6 +112,7 @@ impl Outlook {
             let others = stream.holders.iter().filter(|other| *other != holder);
             (
                 self.missing_links(node, others.clone()),
+                self.undialable.contains(node),
                 self.carried_links(node, others.chain([&stream.home])),
             )
         };
@@ -125,7 +128,8 @@ impl Outlook {
             .holders
             .iter()
             .find_map(|holder| match missing_without(holder, holder) {
-                (0, 0) => None,
+                // A stream whose copies are all at one site stays there.
+                (0, _, 0) => None,
                 missing => replaced(holder, &|node| missing_without(holder, node) < missing),
             });
         if unlinked.is_some() {
@@ -278,6 +282,7 @@ impl Situation<'_> {
                 (
                     !outlook.may_vote.contains(node),
                     unlinked,
+                    outlook.undialable.contains(**node),
                     outlook.carried_links(node, taken.iter().copied()),
                     neighbours,
                     !has_files.0,

@@ -25,12 +25,13 @@ pub(crate) struct Placement {
     pub(crate) home_may_vote: bool,
     /// In the order in which they are asked. It differs from stream to stream, so that copies are spread.
     pub(crate) prospects: Vec<Prospect>,
-    /// See [`Outlook`] for these five.
+    /// See [`Outlook`] for these six.
     pub(crate) lasting_voters: usize,
     pub(crate) going: BTreeMap<NodeId, Going>,
     pub(crate) domains: BTreeMap<NodeId, ZoneName>,
     pub(crate) unlinked: BTreeMap<NodeId, BTreeSet<NodeId>>,
     pub(crate) carried: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    pub(crate) undialable: BTreeSet<NodeId>,
 }
 
 impl Placement {
@@ -73,17 +74,31 @@ impl Placement {
             domains: self.domains,
             unlinked: self.unlinked,
             carried: self.carried,
+            undialable: self.undialable,
             lasting_voters: self.lasting_voters,
         }
     }
 
-    /// A better home for a new stream than this node, `own`, if that is not among three voters with direct links.
-    pub(crate) fn directly_linked_home(&self, own: &NodeId) -> Option<&NodeId> {
+    /// A better home for a new stream than this node, `own`: a server, if the carriers cannot dial this node, and best one of
+    /// three voters with direct links.
+    pub(crate) fn better_home(&self, own: &NodeId) -> Option<&NodeId> {
+        let is_server = |node: &NodeId| !self.undialable.contains(node);
+        let voters = self.prospects.iter().filter(|prospect| prospect.may_vote);
+        let voters = Vec::from_iter(voters.map(|prospect| &prospect.node));
+        let servers = Vec::from_iter(voters.iter().copied().filter(|node| is_server(node)));
+        match servers.first() {
+            Some(first) if !is_server(own) => self.directly_linked_home(own, &servers).or(Some(*first)),
+            None if !(is_server(own) && self.home_may_vote) => self.directly_linked_home(own, &voters),
+            _ => self.directly_linked_home(own, &servers),
+        }
+    }
+
+    /// One of three `voters` with direct links, unless `own` has such links with two of them.
+    fn directly_linked_home<'a>(&self, own: &NodeId, voters: &[&'a NodeId]) -> Option<&'a NodeId> {
         let carried = self.carried.get(own)?;
         // The other end of a carried link tells this node of all its carried links. Until then, it may have any.
         let is_known = |node: &&NodeId| !carried.contains(*node) || self.carried.contains_key(*node);
-        let voters = self.prospects.iter().filter(|prospect| prospect.may_vote);
-        let voters = voters.map(|prospect| &prospect.node).filter(is_known);
+        let voters = voters.iter().copied().filter(is_known);
         let are_direct = |one: &NodeId, other: &NodeId| one != other && !either_names(&self.carried, one, other);
         let has_partners = |home: &NodeId| {
             let near = Vec::from_iter(voters.clone().filter(|voter| are_direct(home, voter)));
