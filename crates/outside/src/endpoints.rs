@@ -230,6 +230,11 @@ impl Inner {
         let Settings {
             endpoints, networks, ..
         } = self.settings();
+        let unreached = self
+            .node
+            .other_zones()
+            .into_iter()
+            .filter(|other| other.is_unreachable());
         Served {
             configured: endpoints.into_keys().collect(),
             filters: Some(self.configured_filters()),
@@ -238,6 +243,7 @@ impl Inner {
                 false => self.defined().into_keys().collect(),
             },
             judges_pages: true,
+            unreached_zones: unreached.map(|other| other.zone).collect(),
             ..Served::default()
         }
     }

@@ -94,9 +94,10 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     inner.shared.serve(served);
     let servers = inner.shared.servers();
     let has_settled = !inner.node.is_signed() || (inner.node.readiness().ready && inner.node.uptime() >= SETTLE_TIME);
-    let is_own = |name: &EndpointName| {
+    let is_own = |name: &EndpointName, assignment: &Assignment| {
         let servers = servers.get(name).map(Vec::as_slice).unwrap_or_default();
         inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
+            || (!assignment.routed.endpoint.kind.is_on_call() && inner.shared.sends_for_a_zone(name, servers))
     };
     // A node that stops is not ready, and still sends to its webhooks.
     let is_stopping = inner.stop_on_call.is_cancelled();
@@ -106,7 +107,7 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     };
     known
         .into_iter()
-        .filter(|(name, assignment)| may_send(name, assignment) && is_own(name))
+        .filter(|(name, assignment)| may_send(name, assignment) && is_own(name, assignment))
         .collect()
 }
 

@@ -10,6 +10,7 @@ use bellwether::{Draft, Node, NodeId};
 use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement};
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{RegisterState, StoredRegister};
+use bellwether_message::ZoneName;
 use bellwether_message::views::report::AlertFilter;
 use bellwether_store::states::StateFolder;
 use serde::de::DeserializeOwned;
@@ -69,6 +70,9 @@ pub(crate) struct Served {
     pub(crate) refused: BTreeSet<EndpointName>,
     /// Whether the node keeps the record of a page that waits. False from release 0.5.0 or earlier.
     pub(crate) judges_pages: bool,
+    /// The zones that the node does not reach, and whose messages it so cannot send to a webhook.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unreached_zones: BTreeSet<ZoneName>,
 }
 
 impl Shared {
@@ -224,6 +228,21 @@ impl Shared {
                 turn::sender(name.as_str(), servers, health.turn).cloned()
             }
         }
+    }
+
+    /// Whether this node sends to a webhook for a zone that some of its `servers` do not reach. The work group of the webhook
+    /// hands each message to only one of several senders.
+    pub(crate) fn sends_for_a_zone(&self, name: &EndpointName, servers: &[NodeId]) -> bool {
+        let (own, mut unreached) = (self.node.id(), BTreeSet::<ZoneName>::new());
+        for (_, served) in self.state.read().others.values() {
+            unreached.extend(served.unreached_zones.iter().cloned());
+        }
+        unreached.retain(|zone| self.node.mesh().is_some_and(|mesh| mesh.is_zone_up(zone)));
+        unreached.iter().any(|zone| {
+            let reaches = |node: &NodeId| self.announces(node, |served| !served.unreached_zones.contains(zone));
+            let able = Vec::from_iter(servers.iter().filter(|node| reaches(node)).cloned());
+            self.sender(name, &able).as_ref() == Some(own)
+        })
     }
 
     /// Whether `holds` accepts what a node, which may be this node, has announced last.

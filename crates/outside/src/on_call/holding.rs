@@ -103,6 +103,8 @@ pub(crate) fn open_keys(node: &Node) -> BTreeSet<String> {
 fn delay(node: &Node, new: &Incident) -> Duration {
     let delay = match kind_in(&new.key) {
         _ if is_loss(&new.key) => node.integration().page_lost_after(),
+        // The last carrier may only be restarting.
+        Some(Kind::NodeStopped) if new.context.contains_key("carries") => node.integration().page_lost_after(),
         Some(Kind::EndpointFailing) => CUT_HEALS_WITHIN,
         _ => return Duration::ZERO,
     };
@@ -139,7 +141,11 @@ fn has_unreported_loss(node: &Node) -> bool {
     let Some(mesh) = node.mesh() else { return false };
     let mut down = BTreeSet::from_iter(node.missing_members().into_iter().map(|member| member.node));
     for member in mesh.lives() {
-        match member.life == Life::Down && !member.is_ephemeral {
+        // The hosts of a lost zone get no alerts of their own.
+        let zones = member.zone.as_ref().zip(mesh.zone());
+        let gets_alert =
+            !member.is_ephemeral && zones.is_none_or(|(theirs, own)| theirs == own || mesh.is_zone_up(theirs));
+        match member.life == Life::Down && gets_alert {
             true => down.insert(member.node),
             false => down.remove(&member.node),
         };
@@ -165,7 +171,16 @@ fn is_ended_by_person(node: &Node, incident: &Incident) -> bool {
     let mut forgotten = node.mesh().map(Mesh::absent_lives).unwrap_or_default();
     forgotten.retain(|member| member.life == Life::Forgotten);
     let is_forgotten = |host: &&str| forgotten.iter().any(|member| member.node.as_str() == *host);
+    let zone = incident
+        .key
+        .rsplit(':')
+        .next()
+        .filter(|_| kind_in(&incident.key) == Some(Kind::ZoneUnreachable));
     is_resolved(incident.alert_id())
+        || node
+            .mesh()
+            .zip(zone)
+            .is_some_and(|(mesh, zone)| mesh.is_zone_forgotten(zone))
         || is_resolved(&incident.key)
         || forgotten.iter().any(|member| is_about(member.node.as_str()))
         || (!missing.is_empty() && missing.iter().all(is_forgotten))
