@@ -11,6 +11,7 @@ use bellwether::audit::Change;
 use bellwether::members::{Fate, ForgetError, Kept, RetireError};
 use bellwether::streams::StreamName;
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_message::ZoneName;
 use bellwether_message::views::CheckRun;
 use bellwether_text::{quantity, with_causes};
 use serde::{Deserialize, Serialize};
@@ -68,12 +69,13 @@ list_routes! {
     /// 200 {node: text, home_of: text[], left_behind?: Kept[]} - forgotten; the streams that only it can serve, and its work
     DELETE "/v1/members/{node}" forget_member = forget, errors BadQuery UnknownMember MemberRuns;
 
-    /// Forget all members of this zone that are down
-    /// Members that have stopped cleanly stay, and ephemeral members need no forgetting.
-    /// ?down boolean - must be given
+    /// Forget all members of this zone that are down, or another zone
+    /// With `down`, members that have stopped cleanly stay, and ephemeral members need no forgetting.
+    /// ?down boolean - the members of this zone that are down
+    /// ?zone text (nyc1) - instead of `down`: a zone that has stopped or is unreachable, with all its hosts
     /// 200 {forgotten: {node: text, home_of: text[], left_behind?: Kept[]}[]} - each with the streams that only it can
     ///   serve, and its work
-    DELETE "/v1/members" forget_members = forget_down, errors BadQuery;
+    DELETE "/v1/members" forget_members = forget_down, errors BadQuery UnknownMember MemberRuns;
 
     /// Progress of a stop
     /// 200 {stage: 'running'|'telling_clients'|'handing_over'|'stopped', to? unconfirmed?: text (b)[]} - the stage, and
@@ -310,26 +312,42 @@ pub(crate) async fn forget(Call { api, client, .. }: Call, path: InPath) -> Resu
     client.may_administer()?;
     let name = path_parameters(path)?;
     let node = NodeId::new(&name).map_err(|err| Refusal::new(Reason::UnknownMember, err.to_string()))?;
-    let work = api.node.forget_and_list(&node).await.map_err(|err| match err {
-        ForgetError::Runs { .. } => Refusal::new(Reason::MemberRuns, err.to_string()),
-        _ => Refusal::new(Reason::UnknownMember, err.to_string()),
-    })?;
+    let work = api.node.forget_and_list(&node).await.map_err(not_forgotten)?;
     Ok(json(&on_forgotten(&api, &client, &node, &work)))
+}
+
+fn not_forgotten(err: ForgetError) -> Refusal {
+    match err {
+        ForgetError::Unknown { .. } | ForgetError::UnknownZone { .. } => {
+            Refusal::new(Reason::UnknownMember, err.to_string())
+        }
+        _ => Refusal::new(Reason::MemberRuns, err.to_string()),
+    }
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ForgetQuery {
     down: Option<String>,
+    zone: Option<String>,
 }
 
 pub(crate) async fn forget_down(Call { api, client, query }: Call<ForgetQuery>) -> Result<Response, Refusal> {
     client.may_administer()?;
-    if !query_flag("down", query.down.as_deref())? {
-        let words = "add `?down` to forget all members that are down, or name one: DELETE /v1/members/NODE";
-        return Err(Refusal::new(Reason::BadQuery, words));
-    }
-    let down = api.node.forget_down_and_list().await;
+    let down = match (query_flag("down", query.down.as_deref())?, query.zone) {
+        (true, None) => api.node.forget_down_and_list().await,
+        (false, Some(zone)) => {
+            let zone = ZoneName::new(&zone).map_err(|err| Refusal::new(Reason::BadQuery, format!("`zone`: {err}")))?;
+            let hosts = api.node.forget_zone(&zone).await.map_err(not_forgotten)?;
+            client.audit(Change::new("zone", zone.as_str(), "forget"));
+            hosts
+        }
+        _ => {
+            let words = "add `?down` to forget all members that are down, or else `?zone=NAME` for a zone, or name one \
+                         member: DELETE /v1/members/NODE";
+            return Err(Refusal::new(Reason::BadQuery, words));
+        }
+    };
     let forgotten: Vec<Value> = down
         .iter()
         .map(|(node, work)| on_forgotten(&api, &client, node, work))

@@ -22,7 +22,7 @@ use std::time::Duration;
 #[doc(inline)]
 pub use bellwether_mesh::{ForgetError, Life, MemberLife};
 use bellwether_mesh::{Mesh, Parting};
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, ZoneName};
 
 pub(crate) use self::inventory::{Inventories, Inventory, Item, follow_inventories};
 pub use self::kept::{Fate, Kept, KeptKind};
@@ -74,6 +74,21 @@ impl Node {
         forgotten
             .map(|member| (member.clone(), self.report_forgotten(&member)))
             .collect()
+    }
+
+    /// [Forgets](Self::forget) another zone that has stopped or is unreachable, with all its hosts. Returns these, each with
+    /// the work that only it had.
+    ///
+    /// # Errors
+    /// [`ForgetError`]; nothing has changed.
+    pub async fn forget_zone(&self, zone: &ZoneName) -> Result<BTreeMap<NodeId, Vec<Kept>>, ForgetError> {
+        let mesh = self
+            .mesh()
+            .ok_or_else(|| ForgetError::UnknownZone { zone: zone.clone() })?;
+        let forgotten = mesh.forget_zone(zone).await?.into_iter();
+        Ok(forgotten
+            .map(|member| (member.clone(), self.report_forgotten(&member)))
+            .collect())
     }
 
     /// Tells the members that this node is about to [stop](Self::shutdown), and will be back within this time. Until then,

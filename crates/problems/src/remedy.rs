@@ -59,7 +59,7 @@ impl Problem {
 /// A command between backticks, with a name for each placeholder. A shell reads each name as one argument.
 pub fn command<'a>(template: &str, name_for: impl Fn(&str) -> &'a str) -> String {
     let mut words = Vec::from_iter(template.split(' '));
-    // Placeholders in our own commands are never the values of options, so they can follow `--`.
+    // A name that begins with `-` is never the value of an option in our own commands, so it can follow `--`.
     let looks_like_option = |word: &&str| is_placeholder(word) && name_for(word).starts_with('-');
     if template.starts_with("bellwether ") && words.iter().any(looks_like_option) {
         words.push("--");

@@ -98,7 +98,8 @@ table! {
         .doctor(Check::Zones, Level::Critical,
             "messages of that zone do not arrive; they follow once it is back, as far as its nodes retain them")
         .remedy("the-alerts-about-zones",
-            "allow UDP from all nodes of one zone to all nodes of the other; is the secret the same there?");
+            "start its nodes, or allow UDP from all nodes of one zone to all nodes of the other; is the secret the same \
+             there? If it is gone for good, run `bellwether forget --zone ZONE`");
     /// The line from a zone is too slow for its messages.
     ZoneSlow = "zone_slow": Row::new(Condition, Mesh, Warning, "from")
         .doctor(Check::Zones, Level::Warning, "messages of that zone arrive late, or not at all")
@@ -363,6 +364,11 @@ table! {
     SingleCarrier = "single_carrier": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Links, Level::Warning, "while that carrier is away, these nodes get no messages of each other")
         .remedy("problems-without-an-alert", "start a second seed with --carry, and allow TCP to its port");
+    /// Two zones know each other only from a third.
+    ZonesApart = "zones_apart": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Zones, Level::Warning, "subscriptions, searches and work groups in one of them lack the other")
+        .remedy("problems-without-an-alert",
+            "let UDP into one of the two, or make them one zone; `bellwether forget --zone` removes a zone that is gone");
     /// Members of a mesh with zones have no zone.
     ZoneNotSet = "zone_not_set": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Zones, Level::Warning,

@@ -87,6 +87,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         PacketsSmall => scene!(networks::only_small_packets_pass),
         Restoring => scene!(networks::copies_come_back_slowly),
         ZoneUnreachable | ZoneDuplicateNames => scene!(networks::a_zone_is_dead_and_another_has_a_twin),
+        ZonesApart => scene!(networks::two_zones_cannot_meet),
         ZoneSlow => scene!(networks::a_line_is_narrow),
         ResourceWarning | ResourceCritical | HistoryNoRoom => scene!(hosts::disks_fill_up),
         UnitFailing | HostUnwatched => scene!(hosts::a_unit_fails_and_a_mount_is_out_of_reach),

@@ -160,3 +160,25 @@ async fn a_zone_that_is_cut_off_from_several_others_is_one_alert_on_each_side() 
     .await;
     assert_eq!(open(&nodes[1]).await.len(), 2);
 }
+
+#[tokio::test]
+async fn one_command_forgets_a_zone_that_has_stopped() {
+    let lab = Lab::default();
+    let mut nodes = zones(&lab, &["a1", "b1"]).await;
+    for (command, code, words) in [
+        ("forget --zone b", 1, "neither stopped nor is it unreachable"),
+        ("forget --zone c", 1, "`c` is no zone"),
+        ("forget --zone B.1", 2, "a-z, 0-9 and -"),
+        ("forget --zone b --down", 2, "cannot be used with"),
+    ] {
+        nodes[0].run(command).await.expect(code, &[words]);
+    }
+    nodes[1].terminate().await;
+    eventually("the zone has stopped", async || {
+        other_zone(&nodes[0]).await["state"] == "stopped"
+    })
+    .await;
+    let forgotten = nodes[0].run("forget --zone b").await;
+    assert!(forgotten.stdout.contains("b1"), "{forgotten:?}");
+    assert!(nodes[0].client().await.list::<Value>("/v1/zones").await.is_empty());
+}

@@ -6,7 +6,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use bellwether_client::{CallError, Client};
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, ZoneName};
 use clap::Args;
 use serde::Deserialize;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -80,11 +80,14 @@ pub(crate) struct Leave {
 #[derive(Debug, Args)]
 pub(crate) struct Forget {
     /// Name of the member
-    #[arg(value_name = "MEMBER", required_unless_present = "down")]
+    #[arg(value_name = "MEMBER", required_unless_present_any = ["down", "zone"])]
     member: Option<NodeId>,
     /// Forget all members of the node's zone that are down
     #[arg(long, conflicts_with = "member")]
     down: bool,
+    /// Forget another zone, with all its hosts
+    #[arg(long, value_name = "ZONE", conflicts_with_all = ["member", "down"])]
+    zone: Option<ZoneName>,
     #[command(flatten)]
     node: NodeOptions,
 }
@@ -178,11 +181,16 @@ fn check(node: &NodeOptions) -> Result<(), Failure> {
 impl Forget {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let Some(member) = self.member else {
-            let answer = self.node.ask(Method::Delete, "/v1/members?down", "")?;
+            let query = self
+                .zone
+                .as_ref()
+                .map_or("down".to_owned(), |zone| format!("zone={zone}"));
+            let answer = self.node.ask(Method::Delete, &format!("/v1/members?{query}"), "")?;
             let AllForgotten { forgotten } = answer.parse()?;
             forgotten.iter().for_each(Forgotten::warn_of_losses);
             let names: Vec<&str> = forgotten.iter().map(|member| member.node.as_str()).collect();
             return match names.is_empty() {
+                true if self.zone.is_some() => answer.print_as("forgotten"),
                 true => answer.print_as("no member is down, except perhaps ephemeral ones, which need no forgetting"),
                 false => answer.print_as(format_args!("forgotten: {}", printable(&names.join(", ")))),
             };

@@ -129,20 +129,26 @@ impl Subscribe {
 /// Says which of the hosts are no members, since a mistyped name looks like a quiet host. Says nothing if the client may not
 /// list the members.
 pub(super) async fn name_strangers(client: &Client, hosts: &[impl ToString]) {
-    if hosts.is_empty() {
-        return;
-    }
-    let Ok(lives) = client.get::<Vec<ListedLife>>("/v1/lives").await else {
-        return;
-    };
-    let mut strangers = Vec::from_iter(hosts.iter().map(ToString::to_string));
-    strangers.retain(|host| lives.iter().all(|life| life.node.as_str() != host));
+    let strangers = strangers(client, hosts).await;
     if !strangers.is_empty() {
         print_stderr(format_args!(
             "-- {}: no member has this name. If the host has left, the copy of its messages may be gone",
             shortened(strangers, ", ")
         ));
     }
+}
+
+/// The hosts that are known to be no members.
+pub(super) async fn strangers(client: &Client, hosts: &[impl ToString]) -> Vec<String> {
+    if hosts.is_empty() {
+        return Vec::new();
+    }
+    let Ok(lives) = client.get::<Vec<ListedLife>>("/v1/lives").await else {
+        return Vec::new();
+    };
+    let mut strangers = Vec::from_iter(hosts.iter().map(ToString::to_string));
+    strangers.retain(|host| lives.iter().all(|life| life.node.as_str() != host));
+    strangers
 }
 
 /// The next item; `None` after the end. Shows everything so far before it waits.

@@ -17,7 +17,7 @@ use self::related::RelatedMessages;
 use self::tree::TreeEntry;
 use crate::arguments::values::{beginning, id};
 use crate::ask::NodeOptions;
-use crate::commands::subscribe::notice::{notice_of, notice_text};
+use crate::commands::subscribe::notice::{notice_of, notice_text, unsearched_zones};
 use crate::commands::tail::all_topics;
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
@@ -303,7 +303,13 @@ struct SearchReport {
 
 impl SearchReport {
     fn add(&mut self, notice: &Delivery) {
-        let Some(text) = notice_text(notice) else { return };
+        let text = match notice {
+            Delivery::Subscribed(report) => {
+                unsearched_zones(&report.unreached_zones).map(|words| format!("-- {words}"))
+            }
+            _ => notice_text(notice),
+        };
+        let Some(text) = text else { return };
         match self.notices.len() < MAX_GAPS_REPORTED {
             true => self.notices.push(text),
             false => self.omitted += 1,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bellwether_message::views::roster::Liveness;
 use bellwether_message::views::{Member, Snapshot};
 use bellwether_message::{NodeId, Severity};
+use serde_json::json;
 
 use crate::words::shortened;
 use crate::{Facts, Kind, Problem};
@@ -21,6 +22,7 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     found.extend(small_packets(facts));
     if let Some(own) = facts.own_snapshot() {
         zones(own, found);
+        found.extend(zones_apart(facts, own));
     }
 }
 
@@ -147,6 +149,25 @@ fn small_packets(facts: &Facts) -> Option<Problem> {
     (!small.is_empty()).then(|| Problem::new(Kind::PacketsSmall, "mesh", words))
 }
 
+/// A zone that reaches no other has [`Kind::ZoneUnreachable`] instead.
+fn zones_apart(facts: &Facts, own: &Snapshot) -> Option<Problem> {
+    let from = own
+        .zone
+        .as_ref()
+        .filter(|_| own.other_zones.iter().any(|zone| zone.state == "up"))?;
+    let unreached = own.other_zones.iter().filter(|other| other.never_reached);
+    let mut pairs = BTreeSet::from_iter(unreached.map(|other| [from.min(&other.zone), from.max(&other.zone)]));
+    pairs.extend(
+        facts
+            .current_reports()
+            .flat_map(|report| &report.zones_apart)
+            .map(|pair| pair.each_ref()),
+    );
+    let named = shortened(pairs.iter().map(|[one, other]| format!("{one} and {other}")), ", ");
+    let words = format!("no messages pass between the zones {named}: they have never reached each other");
+    (!pairs.is_empty()).then(|| Problem::new(Kind::ZonesApart, "mesh", words))
+}
+
 fn zones(own: &Snapshot, found: &mut Vec<Problem>) {
     let Some(from) = &own.zone else { return };
     // Sites behind NAT reach only their hub.
@@ -163,11 +184,8 @@ fn zones(own: &Snapshot, found: &mut Vec<Problem>) {
             false => (Kind::ZoneDuplicateNames, ""),
         };
         let name = &zone.zone;
-        found.push(Problem::new(
-            kind,
-            format!("{from}:{name}"),
-            format!("the zone {name}{state}: {}", zone.problem),
-        ));
+        let words = format!("the zone {name}{state}: {}", zone.problem);
+        found.push(Problem::new(kind, format!("{from}:{name}"), words).context(json!({"zone": name})));
     }
     if !own.without_zone.is_empty() {
         let words = format!("without a zone: {}", shortened(&own.without_zone, " "));

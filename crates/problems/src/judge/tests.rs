@@ -292,11 +292,11 @@ fn work_that_waits_is_named_once() {
 }
 
 #[test]
-fn a_zone_that_was_never_reached_is_a_problem_only_without_a_hub() {
+fn a_zone_that_was_never_reached_is_a_warning_and_critical_without_a_hub() {
     for (of_hub, state, never_reached, problems) in [
         ("up", "up", false, "zone_slow:here:far warning"),
         ("up", "unreachable", false, "zone_unreachable:here:far critical"),
-        ("up", "unreachable", true, ""),
+        ("up", "unreachable", true, "zones_apart:mesh warning"),
         ("connecting", "unreachable", true, "zone_unreachable:here:far critical"),
     ] {
         let (mut facts, [mut hub, mut far]) =

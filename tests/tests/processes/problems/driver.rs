@@ -18,7 +18,9 @@ const ONE_CHECK: Duration = Duration::from_secs(7);
 /// How long alerts are watched after a restart. Sources take up to three checks to decide that a problem is over.
 const THREE_CHECKS: Duration = Duration::from_secs(20);
 /// What a remedy must not have in place of a name.
-const PLACEHOLDERS: [&str; 7] = [" NODE", " NAME", " GROUP", " PROCESS", " STORE", " STREAM", "ack KEY"];
+const PLACEHOLDERS: [&str; 8] = [
+    " NODE", " ZONE", " NAME", " GROUP", " PROCESS", " STORE", " STREAM", "ack KEY",
+];
 const PERSON: &str = "ann";
 
 /// Checks the problems of a scene from their beginning to their end. `keys` has a key for each row of the scene, separated by

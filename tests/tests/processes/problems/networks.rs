@@ -39,6 +39,27 @@ pub(super) async fn one_node_carries(mut stage: Stage) {
     .await;
 }
 
+pub(super) async fn two_zones_cannot_meet(mut stage: Stage) {
+    let Some(net) = on_hosts(&mut stage) else { return };
+    for name in ["w", "a", "b"] {
+        stage.configure(name, &format!("zone = 'of-{name}'"));
+    }
+    net.cut("a", "b");
+    stage.start("w a b").await;
+    check(&mut stage, "zones_apart:mesh", async |stage| {
+        for search in ["logs", "logs --host b"] {
+            stage
+                .node("a")
+                .run(search)
+                .await
+                .expect(1, &["were not searched: of-b"]);
+        }
+        stage.run("a", "logs --host w").await;
+        net.heal();
+    })
+    .await;
+}
+
 pub(super) async fn a_line_is_narrow(mut stage: Stage) {
     let Some(net) = on_hosts(&mut stage) else { return };
     stage.configure("w a", "zone = 'here'");

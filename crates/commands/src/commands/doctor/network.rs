@@ -119,8 +119,13 @@ pub(super) fn unanswered(
     sought
 }
 
-/// Probes addresses from the node's own one, and returns a result for each cause of silence.
-pub(super) async fn check_paths(from: Option<IpAddr>, sought: Vec<(SocketAddr, String)>) -> Vec<Finding> {
+/// Probes addresses from the node's own one, and returns a result for each cause of silence. If the node `has_zone`, a
+/// seed may be in another zone, to which no carrier leads.
+pub(super) async fn check_paths(
+    from: Option<IpAddr>,
+    sought: Vec<(SocketAddr, String)>,
+    has_zone: bool,
+) -> Vec<Finding> {
     let from = from.filter(|ip| !is_stand_in((*ip, 0).into()));
     let probe = |(address, name)| tokio::spawn(async move { (name, examine_path(from, address).await) });
     let running: Vec<_> = sought.into_iter().map(probe).collect();
@@ -129,7 +134,7 @@ pub(super) async fn check_paths(from: Option<IpAddr>, sought: Vec<(SocketAddr, S
         // An error would mean that the probe has panicked.
         paths.extend(path.await.ok());
     }
-    evaluate(&paths)
+    evaluate(&paths, has_zone)
 }
 
 /// The result if the node runs on another host, from which the paths may differ.
@@ -141,7 +146,7 @@ pub(super) fn not_probed(sought: &[(SocketAddr, String)]) -> Option<Finding> {
     (!sought.is_empty()).then_some(finding)
 }
 
-fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
+fn evaluate(paths: &[(String, PathState)], has_zone: bool) -> Vec<Finding> {
     let found = |describe: fn(PathState) -> Option<&'static str>| {
         let texts = paths
             .iter()
@@ -162,16 +167,21 @@ fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
         _ => None,
     });
     let narrow = found(|state| (state == PathState::TooNarrow).then_some("small packets pass, but none of 1200 bytes"));
+    let or_carry = if has_zone {
+        ""
+    } else {
+        " If UDP cannot pass, start the seeds with --carry"
+    };
     let mut findings = vec![
         Finding::new("answers", Verdict::Warning, silent)
             .why("no node runs at these addresses, or their hosts are off or cannot be reached")
             .advice("start a node there, or name any running member with --seed or in `seeds`"),
         Finding::new("firewall", Verdict::Warning, filtered)
             .why("if the host is there, a firewall at either end or on the way drops the packets")
-            .advice(
+            .advice(format!(
                 "allow UDP to and from the port of the nodes (7400 by default) on both hosts and in between; does \
-                 `listen` name the network that leads there? If UDP cannot pass, start the seeds with --carry",
-            ),
+                 `listen` name the network that leads there?{or_carry}"
+            )),
         Finding::new("packet_size", Verdict::Warning, narrow)
             .why("QUIC needs UDP packets of 1200 bytes that are not fragmented, and no link comes up without them")
             .advice(
@@ -186,6 +196,15 @@ fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::facts::tests::lives;
+
+    #[test]
+    fn a_node_with_a_zone_is_not_sent_to_a_carrier() {
+        let found = |has_zone| format!("{:?}", evaluate(&[("a".to_owned(), PathState::Filtered)], has_zone));
+        assert_eq!(
+            [false, true].map(|has_zone| found(has_zone).contains("--carry")),
+            [true, false]
+        );
+    }
 
     #[test]
     fn no_answer_is_expected_from_a_member_that_nobody_misses() {
@@ -238,7 +257,7 @@ mod tests {
             ("c", PathState::Silent),
             ("d", PathState::Open),
         ];
-        let findings = evaluate(&paths.map(|(name, state)| (name.to_owned(), state)));
+        let findings = evaluate(&paths.map(|(name, state)| (name.to_owned(), state)), false);
         let found: Vec<_> = findings
             .iter()
             .map(|finding| (finding.check, &*finding.found))

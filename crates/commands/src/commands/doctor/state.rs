@@ -47,7 +47,7 @@ pub(super) fn describe(check: Check, facts: &Facts, judgement: &Judgement) -> Op
             0 => "there are no work groups".to_owned(),
             count => format!("work groups without problems: {count}"),
         },
-        Check::Zones => zones(facts.own_snapshot()?)? + &zones_apart(facts),
+        Check::Zones => zones(facts.own_snapshot()?)?,
         Check::Streams => {
             let streams = facts.lists.streams.as_ref()?;
             let buckets = streams.iter().filter(|stream| stream.bucket.is_some()).count();
@@ -136,15 +136,6 @@ fn stored(instances: &[InstanceInfo]) -> String {
     }
 }
 
-/// Names the other zones that cannot meet as the end of a sentence; empty if there are none.
-fn zones_apart(facts: &Facts) -> String {
-    let pairs = BTreeSet::from_iter(facts.reports.values().flat_map(|report| &report.zones_apart));
-    match shortened(pairs.iter().map(|[one, other]| format!("{one} and {other}")), ", ") {
-        none if none.is_empty() => none,
-        pairs => format!("; no messages pass between {pairs} (for that, one side must let UDP in)"),
-    }
-}
-
 /// The zones, as the queried node sees them. `None` if it has no zone, and needs none.
 fn zones(queried: &Snapshot) -> Option<String> {
     let farthest = queried.links.iter().max_by_key(|link| link.round_trip_us);
@@ -156,7 +147,7 @@ fn zones(queried: &Snapshot) -> Option<String> {
         )
     });
     let Some(own) = &queried.zone else { return hint };
-    let (apart, zones): (Vec<_>, Vec<_>) = queried.other_zones.iter().partition(|zone| zone.never_reached);
+    let zones = &queried.other_zones;
     let described = zones.iter().map(|zone| match zone.state.as_str() {
         "up" => format!("{} ({} of {} up)", zone.zone, zone.nodes_up, zone.nodes),
         state => format!("{} ({state})", zone.zone),
@@ -166,11 +157,7 @@ fn zones(queried: &Snapshot) -> Option<String> {
         false => format!("others: {}", shortened(described, ", ")),
     };
     let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-    let apart = match shortened(apart.iter().map(|zone| zone.zone.to_string()), ", ") {
-        none if none.is_empty() => none,
-        names => format!("; never reached, so no messages pass (for that, one side must let UDP in): {names}"),
-    };
-    Some(format!("this is {own}; {others}{apart}{hint}"))
+    Some(format!("this is {own}; {others}{hint}"))
 }
 
 /// Which streams go on without their homes. One that was given no copies is no problem, and missing copies have a finding.

@@ -8,7 +8,7 @@ use bellwether_message::{NodeId, Timestamp};
 use bellwether_problems::words::shortened;
 use serde::Deserialize;
 
-use crate::commands::subscribe::notice::cause_text;
+use crate::commands::subscribe::notice::{cause_text, unsearched_zones};
 
 /// Places of one host and reason that are named with their times. Further places are counted.
 const MAX_PLACES: usize = 3;
@@ -23,6 +23,9 @@ pub(super) struct Missing {
     /// The hosts that are known not to answer.
     silent: BTreeSet<NodeId>,
     has_unknown_tags: bool,
+    /// The zones that were not searched, and whether that is still to be said.
+    zones: Vec<String>,
+    are_zones_unsaid: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,6 +105,11 @@ impl Missing {
         }
     }
 
+    /// Takes the zones that the node does not reach. It may know none of their hosts.
+    pub(super) fn on_unreached_zones(&mut self, zones: &[String]) {
+        (self.zones, self.are_zones_unsaid) = (zones.to_vec(), !zones.is_empty());
+    }
+
     pub(super) fn on_unknown_tags<'a>(&mut self, hosts: impl Iterator<Item = &'a NodeId>) {
         for host in hosts {
             self.has_unknown_tags = true;
@@ -167,12 +175,15 @@ impl Missing {
                 .into_iter()
                 .map(|((_, words), hosts)| format!("-- {}: {words}", shortened(hosts, ", "))),
         );
+        if std::mem::take(&mut self.are_zones_unsaid) {
+            lines.extend(unsearched_zones(&self.zones).map(|words| format!("-- {words}")));
+        }
         lines
     }
 
     /// Whether a host that was not asked may have further lines.
     pub(super) fn may_be_elsewhere(&self) -> bool {
-        self.has_unknown_tags || !self.silent.is_empty()
+        self.has_unknown_tags || !self.silent.is_empty() || !self.zones.is_empty()
     }
 
     /// Whether the node has given up some of the last matches.

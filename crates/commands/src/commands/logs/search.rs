@@ -16,7 +16,7 @@ use super::line::{Line, Lines};
 use super::missing::Missing;
 use super::sorted::Sorted;
 use crate::commands::subscribe::notice::notice_of;
-use crate::commands::subscribe::{name_strangers, next_item, print_loss};
+use crate::commands::subscribe::{name_strangers, next_item, print_loss, strangers};
 use crate::commands::tail::all_topics;
 use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
 use crate::output::{Format, Output};
@@ -138,7 +138,16 @@ impl<'a> Search<'a> {
                 Next::Notice(notice) => {
                     missing.on_retained(&notice);
                     match &*notice {
-                        Delivery::Subscribed(report) if !report.joined => print_warnings([NOT_JOINED.to_owned()]),
+                        Delivery::Subscribed(report) => {
+                            print_warnings((!report.joined).then(|| NOT_JOINED.to_owned()));
+                            let hosts = &self.options.hosts;
+                            // A member is named by itself if it does not answer.
+                            if !report.unreached_zones.is_empty()
+                                && (hosts.is_empty() || !strangers(self.client, hosts).await.is_empty())
+                            {
+                                missing.on_unreached_zones(&report.unreached_zones);
+                            }
+                        }
                         Delivery::Live(_) => break,
                         _ => {}
                     }

@@ -2,6 +2,7 @@
 
 use bellwether_client::{Delivery, EpochEnded, Gap, Live, Subscribed};
 use bellwether_message::NodeId;
+use bellwether_problems::words::shortened;
 use bytes::Bytes;
 
 use crate::failure::{print_stderr, print_warnings};
@@ -71,6 +72,12 @@ pub(in crate::commands) fn subscribed_text(report: &Subscribed) -> String {
         [] => format!("{text} (this node has not joined its mesh yet)"),
         _ => format!("{text} (not yet: {})", names(&report.not_yet)),
     }
+}
+
+/// Names the zones that a search lacks, if there are any.
+pub(in crate::commands) fn unsearched_zones(zones: &[String]) -> Option<String> {
+    let names = shortened(zones.iter().map(|zone| printable(zone)), ", ");
+    (!zones.is_empty()).then(|| format!("zones that this node does not reach were not searched: {names}"))
 }
 
 pub(in crate::commands) fn gap_text(gap: &Gap) -> String {

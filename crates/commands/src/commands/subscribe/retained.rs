@@ -8,7 +8,7 @@ use bellwether_message::{Instance, Pattern, Timestamp};
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
-use super::notice::notice_of;
+use super::notice::{notice_of, unsearched_zones};
 use super::until::Until;
 use super::{Printer, Subscribe, next_item};
 use crate::failure::{Failure, print_warnings};
@@ -117,7 +117,13 @@ impl Reader {
                     }
                 }
                 // On how many nodes it is live matters for new messages only.
-                Some(Delivery::Subscribed(report)) => print_warnings(report.warning),
+                Some(Delivery::Subscribed(report)) => {
+                    print_warnings(
+                        unsearched_zones(&report.unreached_zones)
+                            .into_iter()
+                            .chain(report.warning),
+                    );
+                }
                 Some(Delivery::Live(mut live)) => {
                     live.incomplete
                         .retain(|node| !self.until.has_passed(live.instance, node));
