@@ -80,6 +80,8 @@ struct State {
     next_condition: u64,
     bound: BTreeMap<SocketAddr, Arc<Mailbox>>,
     listening: Vec<tcp::Listening>,
+    /// The addresses to which each balancer passes TCP connections, the next one first.
+    balancers: BTreeMap<SocketAddr, Vec<SocketAddr>>,
     next_port: BTreeMap<usize, u16>,
     in_flight: BTreeMap<(Instant, u64), InFlight>,
     /// Datagrams that have reached a host where they are [held](Impairment::Held).
@@ -123,6 +125,7 @@ impl SimNet {
             next_condition: 0,
             bound: BTreeMap::new(),
             listening: Vec::new(),
+            balancers: BTreeMap::new(),
             next_port: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             held: Vec::new(),

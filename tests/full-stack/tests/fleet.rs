@@ -36,6 +36,8 @@ mod stopping;
 mod voters;
 #[path = "fleet/webhooks.rs"]
 mod webhooks;
+#[path = "fleet/zones.rs"]
+mod zones;
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-use super::{HostSockets, Transport};
+use super::{HostSockets, SimNet, Transport, address_of};
 use crate::clock;
 
 const SEGMENT_BYTES: usize = 1200;
@@ -58,8 +58,30 @@ pub(super) fn listen(host: &HostSockets, bound: SocketAddr) -> Box<dyn TcpPort> 
     Box::new(Port(port))
 }
 
+impl SimNet {
+    /// Passes the TCP connections to the address of the host `at` to these hosts in turn.
+    pub fn balance(&self, at: usize, hosts: &[usize]) {
+        let targets = hosts.iter().copied().map(address_of).collect();
+        self.lock().balancers.insert(address_of(at), targets);
+    }
+
+    /// The address at which a new connection arrives. Only the hosts behind a balancer reach each other without it.
+    fn target_of(&self, from: SocketAddr, to: SocketAddr) -> Option<SocketAddr> {
+        let balancers = &mut self.lock().balancers;
+        let Some(targets) = balancers.get_mut(&to) else {
+            let is_hidden = |targets: &Vec<SocketAddr>| {
+                targets.contains(&to) && targets.iter().all(|target| target.ip() != from.ip())
+            };
+            return (!balancers.values().any(is_hidden)).then_some(to);
+        };
+        targets.rotate_left(1);
+        targets.last().copied()
+    }
+}
+
 pub(super) async fn connect(host: HostSockets, to: SocketAddr) -> io::Result<Box<dyn TcpConnection>> {
     let from = SocketAddr::new(host.ip().ok_or(io::ErrorKind::NetworkUnreachable)?, FROM_PORT);
+    let to = host.net.target_of(from, to).ok_or(io::ErrorKind::HostUnreachable)?;
     let ports = host.net.lock().listening.clone();
     let port = ports
         .into_iter()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether::host::SocketFactory;
 use bellwether::{MemberState, Subscription};
 use bellwether_full_stack::net::{Condition, HostSockets, Hosts, Impairment, address_of};
-use bellwether_full_stack::workloads::Copies;
+use bellwether_full_stack::workloads::{Copies, ON_DISK};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
@@ -310,4 +310,57 @@ async fn a_host_behind_a_router_without_a_carrier_pages_only_for_its_links() {
         !pages.is_empty() && pages.iter().all(|key| key.starts_with("link_missing:")),
         "{pages:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_holders_and_relays_are_servers_although_an_office_has_more_hosts() {
+    let mut fleet = Fleet::with_carriers(2, 6);
+    for (host, machine) in &mut fleet.hosts {
+        machine.zone = if *host == 6 { "far" } else { "here" };
+        (machine.history_bytes, machine.stores_messages) = (1 << 30, true);
+    }
+    let office = Hosts::of(3..=5);
+    let router = fleet
+        .net
+        .impose(Condition::both_ways(office, office.others(), Impairment::NoUdp));
+    fleet.start_all().await;
+    sleep(HEALED_WITHIN).await;
+    fleet.is_one_mesh_after("the first start").await;
+    let mut ledgers = Vec::new();
+    for host in 1..=5 {
+        let node = fleet.node(host);
+        ledgers.push(Ledger::create(node, &format!("of-n{host}"), Copies::Default).await);
+        fleet.log(host, "line").await;
+        let of_feeds = node.mesh().unwrap().copy_holders(ON_DISK).unwrap();
+        let relay = node.other_zones().remove(0).relay.unwrap();
+        let duties = [fleet.holder_of(host), number(&of_feeds[0]), number(&relay)];
+        assert!(duties.iter().all(|chosen| *chosen <= 2), "n{host}: {duties:?}");
+    }
+    sleep(HEALED_WITHIN).await;
+    for ledger in &ledgers {
+        let (keepers, home) = (ledger.keepers(fleet.node(1)), ledger.info(fleet.node(1)).home);
+        assert!(
+            keepers.is_superset(&[1, 2].into()) && number(&home) <= 2,
+            "{keepers:?}, {home}"
+        );
+    }
+    fleet.net.lift(router);
+    sleep(MINUTE).await;
+    assert_eq!(fleet.node(1).mesh().unwrap().undialable(), BTreeSet::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn guests_find_each_carrier_behind_a_balancer() {
+    let mut fleet = Fleet::with_carriers(2, 4);
+    fleet.block_udp(&[3, 4]);
+    fleet.net.balance(9, &[1, 2]);
+    (3..=4).for_each(|guest| fleet.host(guest).seed = Some(9));
+    fleet.start_all().await;
+    for restarted in [1, 2] {
+        sleep(MINUTE / 2).await;
+        assert_eq!(fleet.carriers_between(3, 4), [1, 2]);
+        assert_eq!([1, 2].map(|carrier| fleet.node(carrier).strangers()), [0, 0]);
+        fleet.stop(restarted).await;
+        fleet.start(restarted).await;
+    }
 }

@@ -23,10 +23,10 @@ const MIB: usize = 1024 * 1024;
 const SECOND: Duration = Duration::from_secs(1);
 /// Longer than logs stay in the backlog.
 const EVICTED_AFTER: Duration = Duration::from_secs(125);
-const ALL: ReplayFrom = ReplayFrom::Time(Timestamp::from_millis(0));
+pub(crate) const ALL: ReplayFrom = ReplayFrom::Time(Timestamp::from_millis(0));
 
 impl Fleet {
-    async fn with_history(zones: &[&'static str]) -> Self {
+    pub(crate) async fn with_history(zones: &[&'static str]) -> Self {
         let mut fleet = Self::plan(zones);
         fleet.hosts.values_mut().for_each(|host| host.history_bytes = 1 << 30);
         fleet.start_all().await;
@@ -40,7 +40,7 @@ impl Fleet {
     }
 
     /// Publishes a line, and lets a second pass.
-    async fn log(&self, host: usize, text: &str) -> MessageId {
+    pub(crate) async fn log(&self, host: usize, text: &str) -> MessageId {
         let id = self.write(host, Logging, text);
         sleep(SECOND).await;
         id
@@ -56,7 +56,7 @@ impl Fleet {
             .0
     }
 
-    async fn logs(&self, host: usize, from: ReplayFrom) -> String {
+    pub(crate) async fn logs(&self, host: usize, from: ReplayFrom) -> String {
         replayed(&mut self.open(host, Logging, from).await).await
     }
 
@@ -69,7 +69,7 @@ impl Fleet {
             .collect()
     }
 
-    fn holder_of(&self, writer: usize) -> usize {
+    pub(crate) fn holder_of(&self, writer: usize) -> usize {
         let holds =
             |host: &usize| *host != writer && !self.history_files(*host, &format!("logging/n{writer}/")).is_empty();
         self.running().into_iter().find(holds).unwrap()

@@ -55,6 +55,7 @@ pub(crate) struct Machine {
     /// The last byte of its address.
     pub(crate) at: usize,
     pub(crate) seed: Option<usize>,
+    pub(crate) second_seed: Option<usize>,
     pub(crate) zone: &'static str,
     /// Whether the node has no `listen` instead, and so a free port.
     pub(crate) follows_seed: bool,
@@ -162,7 +163,7 @@ impl Fleet {
         if let Some(at) = machine.advertises {
             builder = builder.advertise(address_of(at));
         }
-        if let Some(seed) = machine.seed {
+        for seed in machine.seed.into_iter().chain(machine.second_seed) {
             builder = builder.seed(address_of(seed).ip().to_string());
         }
         if !machine.zone.is_empty() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bellwether::later::Due;
 use bellwether::{Draft, Instance, Node, Topic};
+use bellwether_full_stack::net::Hosts;
 use bellwether_full_stack::rng::Rng;
 use bellwether_lock::Mutex;
 use bellwether_outside::rules::Endpoint;
@@ -260,5 +261,31 @@ async fn each_loss_of_a_webhook_or_a_delayed_message_has_an_alert() {
         if shop.lacks(&orders) || end != End::Crash {
             assert_eq!(alerts.contains("billing"), shop.lacks(&orders), "{event}");
         }
+    }
+}
+
+/// Each host is the hub once, since the names decide which node sends.
+#[tokio::test(start_paused = true)]
+async fn branches_that_reach_only_their_hub_have_their_webhooks_sent_once() {
+    for hosts @ [hub, one, other] in [[1, 2, 3], [2, 3, 1], [3, 1, 2]] {
+        let mut shop = Shop {
+            fleet: Fleet::plan(&["a", "b", "c"]),
+            senders: BTreeMap::new(),
+            arrived: Arc::default(),
+        };
+        shop.fleet.net.put_behind_nat(Hosts::of([one, other]));
+        shop.fleet.cut(&[one], &[other]);
+        shop.fleet.host(other).second_seed = Some(hub);
+        for host in hosts {
+            shop.start(host).await;
+        }
+        sleep(2 * HEALED_WITHIN).await;
+        let mut orders = Vec::new();
+        for host in hosts {
+            orders.extend(shop.order(host, 2, None).await);
+        }
+        sleep(HEALED_WITHIN).await;
+        let arrived = shop.arrived.lock().clone();
+        assert!(!shop.lacks(&orders) && arrived.len() == 6, "hub n{hub}: {arrived:?}");
     }
 }

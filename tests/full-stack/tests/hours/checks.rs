@@ -106,7 +106,7 @@ pub(crate) async fn check(
 
 /// Whether an alert is about lost hosts, or about what follows from their absence.
 pub(crate) fn is_of_losses(key: &str) -> bool {
-    ["node_failure:", "node_cut_off:", "stream_"]
+    ["node_failure:", "node_cut_off:", "zone_unreachable:", "stream_"]
         .iter()
         .any(|start| key.starts_with(start))
 }
@@ -158,6 +158,14 @@ fn check_losses(pager: &Pager, truth: &Truth) -> Result<(), String> {
         key.starts_with("node_cut_off:") || truth.connected().iter().any(|host| *key == Trouble::Lost(*host).name())
     };
     missed.retain(|one| matches!(one, Trouble::Lost(_)) && !open.contains(&one.name()) && !open.iter().any(is_of_side));
+    let has_lost_zone = |host| {
+        let zone = truth.layout.zone_of(host);
+        truth.count_zone_of(host).0 == 0
+            && open
+                .iter()
+                .any(|key| key.starts_with("zone_unreachable:") && key.ends_with(zone))
+    };
+    missed.retain(|one| !matches!(one, Trouble::Lost(host) if has_lost_zone(*host)));
     same("the lost hosts without an incident", &missed, &BTreeSet::new())
 }
 
@@ -165,6 +173,7 @@ fn check_judgement(host: usize, judgement: &Value, truth: &Truth) -> Result<(), 
     let problems = judgement["problems"].as_array().unwrap().iter();
     let shown = problems
         .filter(|problem| problem["severity"] != "info")
+        .filter(|problem| !(problem["kind"] == "single_carrier" && truth.has_single_carrier()))
         .map(|problem| Shown {
             key: problem["key"].as_str().unwrap().to_owned(),
             follows: problem["follows"].as_str().map(str::to_owned),
@@ -174,7 +183,7 @@ fn check_judgement(host: usize, judgement: &Value, truth: &Truth) -> Result<(), 
     same(
         &format!("the members at n{host}"),
         &judgement["members"]["all"],
-        &truth.hosts().len().into(),
+        &truth.count_zone_of(host).1.into(),
     )
 }
 

@@ -8,6 +8,7 @@ mod checks;
 #[expect(dead_code, reason = "the tests in `fleet` use the rest")]
 #[path = "../fleet/hosts.rs"]
 mod hosts;
+mod layout;
 mod outages;
 mod pager;
 mod senders;
@@ -21,6 +22,7 @@ use bellwether_lock::RwLock;
 use bellwether_message::planted::{Planted, plant};
 
 use self::checks::{Place, Violation};
+use self::layout::Layout;
 use self::story::Step::{self, *};
 use self::story::Trouble::*;
 
@@ -29,24 +31,52 @@ const HOSTS: usize = 5;
 /// Written while a bug is planted, which is in force for the whole process.
 static PLANTING: RwLock<()> = RwLock::new(());
 
-fn play(hosts: usize, story: &[Step]) -> Result<(), Violation> {
+fn play(layout: Layout, hosts: usize, story: &[Step]) -> Result<(), Violation> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().start_paused(true).build().unwrap();
-    runtime.block_on(stage::play(hosts, story))
+    runtime.block_on(stage::play(layout, hosts, story))
 }
 
 fn holds(hosts: usize, story: &[Step]) {
+    holds_in(Layout::OneNetwork, hosts, story);
+}
+
+fn holds_in(layout: Layout, hosts: usize, story: &[Step]) {
     let _no_bug = PLANTING.read();
-    if let Err(Violation { place, words }) = play(hosts, story) {
+    if let Err(Violation { place, words }) = play(layout, hosts, story) {
         panic!("FLEET_SEED={}: {place:?}: {words}", hosts::seed());
     }
 }
 
 /// `FLEET_SEED=7 FLEET_HOURS=48` plays another and longer story.
+fn lives_through_a_random_story(layout: Layout, hosts: usize, hours: u64) {
+    let hours = std::env::var("FLEET_HOURS").map_or(hours, |hours| hours.parse().unwrap());
+    holds_in(layout, hosts, &story::random(hosts::seed(), layout, hosts, 60 * hours));
+}
+
 #[test]
 fn a_fleet_lives_through_a_random_story() {
-    let hours = std::env::var("FLEET_HOURS").map_or(3, |hours| hours.parse().unwrap());
-    holds(HOSTS, &story::random(hosts::seed(), HOSTS, 60 * hours));
+    lives_through_a_random_story(Layout::OneNetwork, HOSTS, 3);
+}
+
+#[test]
+fn two_zones_live_through_a_random_story() {
+    lives_through_a_random_story(Layout::TwoZones, 6, 1);
+}
+
+/// In a random story, a zone of three soon loses its majority, and from then on less is checked.
+#[test]
+fn problems_in_one_of_two_zones_page_once_and_are_shown_in_both() {
+    holds_in(
+        Layout::TwoZones,
+        6,
+        &[CutOff(2), Fail("db", 1), Heal, Kill(3), Blackout, Replace(3)],
+    );
+}
+
+#[test]
+fn guests_live_through_a_random_story() {
+    lives_through_a_random_story(Layout::Guests { carriers: 2 }, HOSTS, 1);
 }
 
 #[test]
@@ -100,7 +130,7 @@ fn the_checks_find_the_planted_bugs() {
     let _planting = PLANTING.write();
     for (bug, (story, place)) in Planted::PROBLEMS.into_iter().zip(stories) {
         plant(Some(bug));
-        let played = play(3, story);
+        let played = play(Layout::OneNetwork, 3, story);
         plant(None);
         assert_eq!(played.map_err(|found| found.place), Err(place), "{bug:?}");
     }

@@ -39,6 +39,10 @@ pub(crate) struct Site {
 }
 
 pub(crate) fn play(story: impl AsyncFnOnce(&mut Site)) {
+    play_in(HOSTS.map(|_| ""), story);
+}
+
+fn play_in(zones: [&'static str; 4], story: impl AsyncFnOnce(&mut Site)) {
     let _no_bug = PLANTING.read();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime
@@ -48,7 +52,7 @@ pub(crate) fn play(story: impl AsyncFnOnce(&mut Site)) {
         .unwrap()
         .block_on(async {
             let mut site = Site {
-                fleet: Fleet::plan(&HOSTS.map(|_| "")),
+                fleet: Fleet::plan(&zones),
                 pagers: Default::default(),
                 endpoints: BTreeMap::new(),
             };
@@ -304,5 +308,20 @@ fn services_fail_at_random_while_silences_come_and_go() {
                 }
             }
         }
+    });
+}
+
+#[test]
+fn a_lost_zone_pages_the_team_of_its_hosts_unless_all_these_are_silenced() {
+    play_in(["web", "web", "db", "db"], async |site| {
+        let key = "zone_unreachable:web:db";
+        site.silence(1, select().host("n3"), 60).await;
+        let of_all = site.silence(1, select().tag("role", "db"), 60).await;
+        site.kill(&[3, 4]).await;
+        assert_eq!(site.told(key), [(0, false); 2]);
+        site.end(1, &of_all).await;
+        assert_eq!(site.told(key), [(1, true); 2]);
+        site.start(&[3, 4]).await;
+        assert_eq!(site.told(key), [(1, false); 2]);
     });
 }

@@ -2,6 +2,7 @@
 
 mod losses;
 mod services;
+mod sites;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use tokio::time::sleep;
 
 use crate::checks::{Violation, check, is_of_losses, name_of};
 use crate::hosts::{Fleet, Machine, id};
+use crate::layout::Layout;
 use crate::outages::Outage;
 use crate::pager::{Pager, Uplink};
 use crate::story::{SERVICES, Step, Trouble};
@@ -50,8 +52,8 @@ struct Stage {
 }
 
 /// Plays a story up to its first violation, and prints what happens.
-pub(crate) async fn play(hosts: usize, story: &[Step]) -> Result<(), Violation> {
-    let mut stage = Stage::new(hosts).await;
+pub(crate) async fn play(layout: Layout, hosts: usize, story: &[Step]) -> Result<(), Violation> {
+    let mut stage = Stage::new(layout, hosts).await;
     let mut outages = Rng::of(crate::hosts::seed(), "outages");
     for step in story {
         println!("{:>7} s  {step:?}", clock::elapsed_micros() / 1_000_000);
@@ -73,15 +75,22 @@ pub(crate) async fn play(hosts: usize, story: &[Step]) -> Result<(), Violation> 
 }
 
 impl Stage {
-    async fn new(hosts: usize) -> Self {
+    async fn new(layout: Layout, hosts: usize) -> Self {
         let mut stage = Self {
             fleet: Fleet::plan(&vec![""; hosts]),
-            truth: Truth::new(hosts),
+            truth: Truth::new(layout, hosts),
             pager: Arc::default(),
             endpoints: BTreeMap::new(),
             cut: None,
             rng: Rng::new(1),
         };
+        if layout.carriers() > 0 {
+            let guests = Hosts::of(layout.carriers() + 1..=ADDRESSES);
+            stage
+                .fleet
+                .net
+                .impose(Condition::both_ways(guests, Hosts::ALL, Impairment::NoUdp));
+        }
         stage.start(&stage.truth.hosts()).await;
         sleep(MINUTE / 2).await;
         let settings = StreamSettings::new(Instance::Events, [Pattern::new("orders").unwrap()]);
@@ -250,6 +259,7 @@ impl Stage {
         };
         for host in hosts {
             self.fleet.host(*host).gossip_interval = Some(GOSSIP_INTERVAL);
+            self.truth.layout.configure(*host, self.fleet.host(*host));
             self.fleet.start(*host).await;
             let uplink = Uplink {
                 pager: self.pager.clone(),

@@ -2,6 +2,7 @@
 
 use bellwether_full_stack::rng::Rng;
 
+use crate::layout::Layout;
 use crate::truth::Truth;
 
 /// Every lasting host runs these services.
@@ -78,8 +79,8 @@ impl Step {
 
 /// A story of at least these minutes. Once in three hours, all problems are left alone for more than an hour, most of them
 /// acknowledged.
-pub(crate) fn random(seed: u64, hosts: usize, minutes: u64) -> Vec<Step> {
-    let (mut rng, mut truth, mut story) = (Rng::of(seed, "hours"), Truth::new(hosts), Vec::new());
+pub(crate) fn random(seed: u64, layout: Layout, hosts: usize, minutes: u64) -> Vec<Step> {
+    let (mut rng, mut truth, mut story) = (Rng::of(seed, "hours"), Truth::new(layout, hosts), Vec::new());
     let mut pause_at = rng.within(30, 80);
     while truth.minute < minutes {
         let mut steps = vec![draw(&mut rng, &truth)];

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::layout::Layout;
 use crate::story::{Step, Trouble};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,11 +15,12 @@ enum State {
 
 #[derive(Debug, Default)]
 pub(crate) struct Truth {
+    pub(crate) layout: Layout,
     pub(crate) minute: u64,
     hosts: BTreeMap<usize, State>,
     /// Whether two hosts are dead since the same moment, which may have been most voters of the stream.
     may_lack_majority: bool,
-    /// From when half of the hosts are away until [`Step::AllReturn`]. Which alerts stand for the lost hosts then depends on
+    /// From when half of the hosts of a zone are away until [`Step::AllReturn`]. Which alerts stand for the lost hosts then depends on
     /// seconds, so it is only known that some incident must.
     pub(crate) has_lost_majority: bool,
     /// How often each host or link has been lost, and the minute of the last step during which it was.
@@ -33,8 +35,9 @@ pub(crate) struct Truth {
 }
 
 impl Truth {
-    pub(crate) fn new(hosts: usize) -> Self {
+    pub(crate) fn new(layout: Layout, hosts: usize) -> Self {
         Self {
+            layout,
             hosts: (1..=hosts).map(|host| (host, State::Connected)).collect(),
             ..Self::default()
         }
@@ -51,6 +54,7 @@ impl Truth {
         let can_spare = |count| self.connected().len() > count && !has(Trouble::Unlinked);
         let keeps_majority = can_spare(1) && 2 * (self.connected().len() - 1) > self.hosts.len();
         match step {
+            _ if !self.fits_layout(step) => false,
             // These need the stream, or the key of an alert. And the smaller side waits for Prometheus to report an end.
             Step::Replace(_)
             | Step::CutPair(..)
@@ -87,6 +91,55 @@ impl Truth {
             }
             Step::Resolve(trouble) => has(trouble),
         }
+    }
+
+    /// Whether a step has the same problems as on one network. Steps with other problems have stories of their own.
+    fn fits_layout(&self, step: Step) -> bool {
+        let (layout, carriers) = (self.layout, self.layout.carriers());
+        let leaves_carrier = |gone: &[usize]| {
+            self.connected()
+                .iter()
+                .any(|host| *host <= carriers && !gone.contains(host))
+        };
+        let spares = |host| {
+            let (connected, all) = self.count_zone_of(host);
+            2 * (connected - usize::from(self.connected().contains(&host))) > all
+        };
+        match (layout, step) {
+            (Layout::TwoZones, Step::CutPair(one, other)) => {
+                layout.zone_of(one) == layout.zone_of(other) && spares(one)
+            }
+            (Layout::TwoZones, Step::Replace(host)) => {
+                layout.zone_of(host) == layout.zone_of(self.newest() + 1) && spares(host)
+            }
+            // Such a link is carried.
+            (Layout::Guests { .. }, Step::CutPair(..)) => false,
+            (Layout::Guests { .. }, Step::Kill(host) | Step::Stop(host) | Step::Restart(host)) => {
+                leaves_carrier(&[host])
+            }
+            (Layout::Guests { .. }, Step::KillBoth(one, other)) => leaves_carrier(&[one, other]),
+            // A guest that is cut off reports its carriers.
+            (Layout::Guests { .. }, Step::CutOff(host)) => host <= carriers && leaves_carrier(&[host]),
+            (Layout::Guests { .. }, Step::OnlyOneReturns(host)) => host <= carriers,
+            (Layout::Guests { .. }, Step::Replace(host)) => host > carriers,
+            _ => true,
+        }
+    }
+
+    /// The number of connected hosts in the zone of a host, and of all its hosts.
+    pub(crate) fn count_zone_of(&self, host: usize) -> (usize, usize) {
+        let is_near = |other: &usize| self.layout.zone_of(*other) == self.layout.zone_of(host);
+        let count = |hosts: Vec<usize>| hosts.into_iter().filter(is_near).count();
+        (count(self.connected()), count(self.hosts()))
+    }
+
+    /// Whether the links of guests depend on one carrier.
+    pub(crate) fn has_single_carrier(&self) -> bool {
+        self.connected()
+            .iter()
+            .filter(|host| **host <= self.layout.carriers())
+            .count()
+            == 1
     }
 
     pub(crate) fn take(&mut self, step: Step) {
@@ -145,7 +198,8 @@ impl Truth {
             Step::Acknowledge(trouble) => _ = self.acknowledged.insert(trouble, self.minute),
             Step::Resolve(trouble) => _ = known.remove(&trouble),
         }
-        self.has_lost_majority |= 2 * self.connected().len() <= self.hosts.len();
+        let mut zones = self.hosts().into_iter().map(|host| self.count_zone_of(host));
+        self.has_lost_majority |= zones.any(|(connected, all)| 2 * connected <= all);
         let troubles = self.troubles();
         self.acknowledged
             .retain(|trouble, _| known.contains(trouble) && troubles.contains(trouble));

@@ -7,15 +7,20 @@ use tokio::time::sleep;
 
 use super::{MINUTE, Stage};
 use crate::hosts::id;
+use crate::layout::Layout;
 
 pub(super) fn play(hosts: usize, story: impl AsyncFnOnce(&mut Stage)) {
+    play_in(Layout::OneNetwork, hosts, story);
+}
+
+pub(super) fn play_in(layout: Layout, hosts: usize, story: impl AsyncFnOnce(&mut Stage)) {
     let (_no_bug, mut runtime) = (crate::PLANTING.read(), tokio::runtime::Builder::new_current_thread());
     let runtime = runtime.enable_all().start_paused(true).build().unwrap();
-    runtime.block_on(async { story(&mut Stage::new(hosts).await).await });
+    runtime.block_on(async { story(&mut Stage::new(layout, hosts).await).await });
 }
 
 impl Stage {
-    fn report_job(&self, host: usize, job: &str) {
+    pub(super) fn report_job(&self, host: usize, job: &str) {
         let program = self.fleet.node(host).integration();
         program
             .broadcast_health_update(job, "healthy", json!({"interval_ms": "24h"}))
