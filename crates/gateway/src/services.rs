@@ -21,7 +21,7 @@ use crate::response::{json, large_json};
 use crate::routes::list_routes;
 
 /// Most names, and most tags, in a request.
-const MAX_ITEMS: usize = 256;
+pub(crate) const MAX_ITEMS: usize = 256;
 /// Hosts in an answer from which it is written on another thread.
 const MANY_HOSTS: usize = 2_000;
 /// The topic on `health` with the results of checks.
@@ -57,11 +57,11 @@ list_routes! {
     /// 200 {check: text, status: ServiceStatus, duration_ms: count, output: text|null}[] - the results, by name
     POST "/v1/checks/run" run_checks = run_checks, errors BadQuery UnknownService NotControlled Stopping;
 
-    /// The tags of all hosts, and their use of processors and memory
+    /// The tags of all hosts, and their use of processors, memory and their fullest file system
     /// Asks all nodes, and takes less than a second.
     /// ?tags text (role=web) - only hosts with all of these tags, separated by commas
-    /// 200 {hosts: {*: {tags: {*: text}, cpu_percent memory_percent: number|null}}, missing: text[]} - the hosts by the
-    ///   name of their node, and the nodes that have not answered
+    /// 200 {hosts: {*: {tags: {*: text}, cpu_percent memory_percent disk_percent: number|null, disk_mount: text|null}},
+    ///   missing: text[]} - the hosts by the name of their node, and the nodes that have not answered
     GET "/v1/hosts" hosts = hosts, errors BadQuery;
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn items(name: &str, text: Option<&str>, example: &str) -> Result<Vec
     Ok(items)
 }
 
-fn wanted_tags(text: Option<&str>) -> Result<Vec<(String, String)>, Refusal> {
+pub(crate) fn wanted_tags(text: Option<&str>) -> Result<Vec<(String, String)>, Refusal> {
     let tag = |item: String| match item.split_once('=') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
         None => Err(Refusal::new(

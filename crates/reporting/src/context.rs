@@ -20,7 +20,7 @@ use bellwether_catalogue::spelling::canonical_draft;
 use bellwether_lock::Mutex;
 use bellwether_mesh::records::agreement::Parts;
 use bellwether_mesh::{Member, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
-use bellwether_message::views::Tags;
+use bellwether_message::views::{HostInfo, Tags};
 use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Timestamp};
 use bellwether_store::{DiskHealth, StateFile};
 use serde::Serialize;
@@ -54,8 +54,8 @@ pub(crate) struct Context {
     pub(crate) started: Instant,
     pub(crate) integration: IntegrationState,
     pub(crate) standing: Standing,
-    /// Use of the processors and of the memory at the last health report, in percent.
-    pub(crate) usage: Mutex<(Option<f64>, Option<f64>)>,
+    /// The figures of the host at the last health report, without its tags.
+    pub(crate) usage: Mutex<HostInfo>,
     /// `None` without a tracer.
     pub(crate) spans: Option<Arc<dyn PublishObserver>>,
     /// Weak, because the parts have this context.

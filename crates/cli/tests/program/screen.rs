@@ -144,7 +144,7 @@ fn top_reacts_to_keys_and_restores_the_terminal() {
         terminal.press("\t");
         terminal.wait_for("alive");
         assert!(!terminal.is_cooked());
-        terminal.press("\t");
+        terminal.press("\t\t");
         terminal.wait_for("diagnostics");
         match end {
             "SIGTERM" => signal(&terminal.child, Signal::TERM),

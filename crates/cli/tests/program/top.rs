@@ -10,6 +10,7 @@ fn without_a_terminal_it_prints_one_table_and_ends() {
     let ask = |more: &[&str]| node.run(&[&["top"], more].concat());
     for (more, column, row) in [
         (&[][..], "PUBLISHED/s", "a "),
+        (&["--view", "hosts"], "DISK", "a "),
         (&["--view", "instances"], "BACKLOG", "alerts "),
         (&["--view", "subscribers", "--once"], "WAITING", "a "),
     ] {

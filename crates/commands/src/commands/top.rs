@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::Context;
 use bellwether_client::Client;
 use bellwether_message::Severity;
+use bellwether_message::views::HostList;
 use bellwether_message::views::report::NodeReport;
 use bellwether_problems::{Check, Facts, Lists, Roster, judge};
 use clap::Args;
@@ -48,7 +49,7 @@ const ROSTER_PAUSE: Duration = Duration::from_secs(1);
 /// Most keys that are processed before the next redraw.
 const MAX_KEYS_PER_REDRAW: usize = 64;
 
-/// Watch problems, services, members, groups and streams live
+/// Watch problems, services, hosts, groups and streams live
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// View to open first. Without this and `--sort`, the live display opens on problems and services [default: members]
@@ -117,6 +118,7 @@ impl Top {
         let path = match view {
             View::Streams => "/v1/streams",
             View::Services => "/v1/services",
+            View::Hosts => "/v1/hosts",
             _ => MESH,
         };
         let answer: Box<RawValue> = client.get(path).await?;
@@ -153,6 +155,9 @@ impl Top {
         let now = Instant::now();
         mesh.facts.roster = facts::roster(&client).await?;
         mesh.facts.lists = facts::lists(&client).await;
+        if state.view == View::Hosts {
+            mesh.hosts = client.hosts().await?;
+        }
         let shown = Check::from_name(state.view.name());
         if let Some(why) = shown.and_then(|list| mesh.facts.lists.unread.remove(&list)) {
             return Err(Failure::new(why));
@@ -229,6 +234,7 @@ impl Top {
 enum Listed {
     Lists(Lists),
     Roster(Roster),
+    Hosts(HostList),
 }
 
 /// Asks for each list again and again, until the receiver is dropped. The snapshots tell when the node is lost.
@@ -252,6 +258,9 @@ fn watch_lists(client: &Client) -> mpsc::Receiver<Listed> {
     let ends = || (client.clone(), sender.clone());
     repeat(ends(), MESH_LISTS_PAUSE, |client| async move {
         Some(Listed::Lists(facts::lists(&client).await))
+    });
+    repeat(ends(), MESH_LISTS_PAUSE, |client| async move {
+        Some(Listed::Hosts(client.hosts().await.unwrap_or_default()))
     });
     repeat(ends(), ROSTER_PAUSE, |client| async move {
         facts::roster(&client).await.ok().map(Listed::Roster)
@@ -290,6 +299,7 @@ impl LiveView {
                 Some(listed) = lists.recv(), if !self.state.is_paused => {
                     match listed {
                         Listed::Lists(lists) => self.mesh.facts.lists = lists,
+                        Listed::Hosts(hosts) => self.mesh.hosts = hosts,
                         Listed::Roster(roster) => self.mesh.facts.roster = roster,
                     }
                     false

@@ -180,6 +180,10 @@ pub struct HostInfo {
     pub cpu_percent: Option<f64>,
     /// Use of its memory at its last health report, in percent; `None` if unknown.
     pub memory_percent: Option<f64>,
+    /// Use of its fullest file system at its last health report, in percent; `None` if unknown.
+    pub disk_percent: Option<f64>,
+    /// The mount point of that file system.
+    pub disk_mount: Option<String>,
 }
 
 /// The hosts of a mesh.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bellwether_catalogue::families::health::{CheckState, NodeHealth, NodeStatus};
 use bellwether_catalogue::families::metrics::{ResourceKind, ResourceUsage};
 use bellwether_config::IntegrationSettings;
+use bellwether_message::views::HostInfo;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -125,7 +126,7 @@ fn report(node: &ReportersPart, integration: &Integration, watches: &Watches<'_>
         "cpu_usage": sample.cpu_usage, "memory_usage": sample.memory_usage(), "disk_usage": sample.disk_usage(),
         "load_avg": sample.load_avg, "check_duration_ms": sample.took_ms, "check_count": checks,
     });
-    *node.usage.lock() = (sample.cpu_usage, sample.memory_usage());
+    *node.usage.lock() = figures_of(sample);
     let _ = integration
         .for_own_parts()
         .broadcast_health_update(CHECKER, &status.to_string(), details);
@@ -148,6 +149,19 @@ fn report(node: &ReportersPart, integration: &Integration, watches: &Watches<'_>
             let _ = integration.publish(|| ResourceUsage::new(kind, percent, size.total, size.used));
         }
     }
+}
+
+fn figures_of(sample: &Sample) -> HostInfo {
+    let disks = sample
+        .readings
+        .iter()
+        .filter(|reading| reading.resource == Resource::Disk);
+    let fullest = disks.max_by(|one, other| one.percent.total_cmp(&other.percent));
+    let mut host = HostInfo::default();
+    (host.cpu_percent, host.memory_percent) = (sample.cpu_usage, sample.memory_usage());
+    host.disk_percent = fullest.map(|disk| disk.percent);
+    host.disk_mount = fullest.and_then(|disk| disk.mount.clone());
+    host
 }
 
 fn checks_of(watches: &Watches<'_>, sample: &Sample) -> BTreeMap<String, CheckState> {

@@ -90,8 +90,8 @@ pub(super) fn answer_nodes(node: &ServicesPart) {
 fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
     let is_wanted = |service: &str| wanted.includes(service);
     let mut state = NodeState::default();
+    state.host.clone_from(&node.usage.lock());
     state.host.tags = node.tags();
-    (state.host.cpu_percent, state.host.memory_percent) = *node.usage.lock();
     state.services = node.services().here();
     state.services.retain(|(service, _)| is_wanted(service));
     for (_, host) in &mut state.services {
@@ -329,7 +329,7 @@ impl Services {
 
     /// Returns the answers, and the members without one. Nodes of earlier releases, which have no services, and ephemeral
     /// nodes that are gone are in neither.
-    pub(super) async fn ask_others<Q: Wire, A: Wire + Send + 'static>(
+    pub(crate) async fn ask_others<Q: Wire, A: Wire + Send + 'static>(
         &self,
         subject: &Subject<Q, A>,
         question: &Q,

@@ -23,7 +23,7 @@ const MAX_PROBLEM_LINES: usize = 5;
 
 const KEYS: &str = "Tab view  <> sort  r reverse  / filter  n per node  p pause  ? help  q quit";
 const HELP: [&str; 12] = [
-    "Tab, 1 to 6   members, instances, subscribers, work groups, streams, problems and services",
+    "Tab, 1 to 7   members, instances, subscribers, groups, streams, problems and services, hosts",
     "< > or ← →    sort by the previous or next column",
     "r             reverse the sort order",
     "/             show only rows with a text; Enter keeps the filter, Esc removes it",
@@ -159,12 +159,14 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
 }
 
 fn views(state: &State, hidden: usize) -> Line<'static> {
+    // With the number of hidden columns, the line still has to fit into 80 columns.
+    let space = if hidden == 0 { " " } else { "" };
     let views = View::ALL.into_iter().enumerate().map(|(place, view)| {
         let style = match view == state.view {
             true => Style::new().add_modifier(Modifier::REVERSED),
             false => Style::new(),
         };
-        Span::styled(format!(" {} {} ", place + 1, view.name()), style)
+        Span::styled(format!("{space}{} {} ", place + 1, view.name()), style)
     });
     let more = match hidden {
         0 => String::new(),
@@ -325,7 +327,7 @@ mod tests {
             screen("", (160, 7), None),
             [
                 "bellwether top  http://127.0.0.1:7480  2 nodes, 100 published/s",
-                " 1 members  2 instances  3 subscribers  4 groups  5 streams  6 services",
+                " 1 members  2 instances  3 subscribers  4 groups  5 streams  6 services  7 hosts",
                 "NODE▲  STATE  PROBLEMS  UPTIME  PUBLISHED/s  RECEIVED/s  DELIVERED/s  DROPPED/s  LINKS     RTT  LOST/s   CPU    MEMORY  FILES  ALERTS  VERSION",
                 "a      alive  -             2s           50           0          100        5.0  1/1    210 µs       0  25 %  32.0 MiB     31       1  0.1.0",
                 "b      alive  -             2s           50           0          100        5.0  1/1    210 µs       0  25 %  32.0 MiB     31       1  0.1.0",

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_client::{InstanceSnapshot, Member, OtherZone, Snapshot};
+use bellwether_message::views::HostList;
 use bellwether_message::views::report::NodeReport;
 use bellwether_message::views::roster::{LifeState, ListedLife, Liveness};
 use bellwether_message::{Instance, NodeId, Severity};
@@ -22,6 +23,7 @@ pub(super) struct Mesh {
     /// Has the reports of the nodes that are not silent.
     pub(super) facts: Facts,
     pub(super) judgement: Judgement,
+    pub(super) hosts: HostList,
 }
 
 /// The last snapshots of a node.

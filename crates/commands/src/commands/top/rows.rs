@@ -1,6 +1,7 @@
 //! The rows of the views of `bellwether top`. Pure.
 
 pub(super) mod groups;
+pub(super) mod hosts;
 pub(super) mod instances;
 pub(super) mod members;
 pub(super) mod services;
@@ -104,6 +105,7 @@ mod tests {
             .services
             .services
             .extend(Service::of("web".into(), vec![host]));
+        mesh.hosts.missing.push("c".parse().unwrap());
         for view in View::ALL {
             for per_node in [false, true] {
                 let rows = view.rows(&mesh, per_node, now);

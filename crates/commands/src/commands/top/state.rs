@@ -72,7 +72,7 @@ impl State {
             KeyCode::Char('?' | 'h') | KeyCode::F(1) => self.shows_help = !self.shows_help,
             KeyCode::Tab => self.switch_to(View::ALL[(self.view as usize + 1) % View::ALL.len()]),
             KeyCode::BackTab => self.switch_to(View::ALL[(self.view as usize + View::ALL.len() - 1) % View::ALL.len()]),
-            KeyCode::Char(digit @ '1'..='6') => self.switch_to(View::ALL[digit as usize - '1' as usize]),
+            KeyCode::Char(digit @ '1'..='7') => self.switch_to(View::ALL[digit as usize - '1' as usize]),
             KeyCode::Left | KeyCode::Char('<') => self.sort_by(self.columns() - 1),
             KeyCode::Right | KeyCode::Char('>') => self.sort_by(1),
             KeyCode::Char('r') => self.sorts[self.view as usize].descending ^= true,
@@ -180,13 +180,14 @@ mod tests {
             View::Groups,
             View::Streams,
             View::Services,
+            View::Hosts,
             View::Members,
         ] {
             press(&mut state, &[KeyCode::Tab]);
             assert_eq!(state.view, view);
         }
         press(&mut state, &[KeyCode::BackTab]);
-        assert_eq!(state.view, View::Services);
+        assert_eq!(state.view, View::Hosts);
         typed(&mut state, "2");
         assert_eq!(state.view, View::Instances);
     }

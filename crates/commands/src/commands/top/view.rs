@@ -8,15 +8,15 @@ use tokio::time::Instant;
 
 use super::cell::Cell;
 use super::mesh::Mesh;
-use super::rows::{Row, groups, instances, members, services, streams, subscribers, text_columns};
+use super::rows::{Row, groups, hosts, instances, members, services, streams, subscribers, text_columns};
 use super::state::Sort;
 use crate::output::printable;
 use crate::table::TextColumn;
 
 /// The columns that hold text; all others hold numbers.
-const TEXT_COLUMNS: [&str; 15] = [
+const TEXT_COLUMNS: [&str; 18] = [
     "NODE", "STATE", "PROBLEMS", "VERSION", "INSTANCE", "PATTERNS", "CLIENT", "GROUP", "NAME", "KIND", "HOME",
-    "COPIES", "SERVICE", "STATUS", "WHERE",
+    "COPIES", "SERVICE", "STATUS", "WHERE", "HOST", "MOUNT", "TAGS",
 ];
 /// The columns that only terminals get: scripts know the other columns by their place.
 const FOR_PEOPLE: [&str; 2] = ["PROBLEMS", "CLIENT"];
@@ -36,6 +36,8 @@ named! {
         Streams = "streams",
         /// The health of the services, those that fail first
         Services = "services",
+        /// The hosts, with the use of their processors, memory and fullest disk
+        Hosts = "hosts",
     }
 }
 
@@ -55,6 +57,7 @@ impl View {
             Self::Groups => "GROUP,NODE,PENDING,UNANSWERED,DONE/s,REPEATED/s,DEAD,OLDEST,RETENTION,WORKERS",
             Self::Streams => "NAME,KIND,HOME,STATE,COPIES,MESSAGES,BYTES,FILES,LIMIT",
             Self::Services => "SERVICE,STATUS,FAILING,DEGRADED,UNKNOWN,HEALTHY,WHERE",
+            Self::Hosts => "HOST,STATE,CPU,MEMORY,DISK,MOUNT,PROBLEMS,TAGS",
         };
         titles.split(',').collect()
     }
@@ -73,7 +76,7 @@ impl View {
     /// The default sort order.
     pub(crate) fn default_sort(self) -> Sort {
         let (column, descending) = match self {
-            Self::Members => (0, false),
+            Self::Members | Self::Hosts => (0, false),
             Self::Instances => (2, true),
             Self::Subscribers => (5, true),
             Self::Groups | Self::Services => (2, true),
@@ -96,6 +99,7 @@ impl View {
         let nodes: Vec<_> = mesh.reporting(now).collect();
         match self {
             Self::Members => members::rows(mesh, now),
+            Self::Hosts => hosts::rows(mesh),
             Self::Instances => instances::rows(&nodes, per_node),
             Self::Subscribers => nodes.into_iter().flat_map(subscribers::rows).collect(),
             Self::Groups => groups::rows(mesh, &nodes, per_node),

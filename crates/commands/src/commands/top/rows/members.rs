@@ -41,7 +41,7 @@ fn without_figures(known: [&str; 3], version: &str, health: Health) -> Row {
     }
 }
 
-fn problems_of<'a>(mesh: &'a Mesh, node: &NodeId) -> Vec<&'a Judged> {
+pub(super) fn problems_of<'a>(mesh: &'a Mesh, node: &NodeId) -> Vec<&'a Judged> {
     mesh.problems().filter(|problem| problem.nodes.contains(node)).collect()
 }
 
@@ -132,7 +132,7 @@ fn member(mesh: &Mesh, known: &NodeSnapshots, now: Instant) -> Row {
 }
 
 /// The first problem, and the number of the others: `92 % of disk is used +2`.
-fn summary(problems: &[impl ToString]) -> String {
+pub(super) fn summary(problems: &[impl ToString]) -> String {
     let Some(first) = problems.first().map(ToString::to_string) else {
         return String::new();
     };
