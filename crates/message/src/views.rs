@@ -25,6 +25,8 @@ pub mod report;
 pub mod roster;
 #[doc(hidden)]
 pub mod stream;
+#[doc(hidden)]
+pub mod trends;
 
 pub use self::delivery::{EpochEnded, Gap, Live, LiveReport};
 pub use self::feed_heads::{FEED_HEADS, FeedHead, FeedHeads};

@@ -25,6 +25,7 @@
 //! - [`store_settings`]: the settings by which each store is monitored.
 //! - [`absences`]: named subscribers that have disconnected and stay away.
 //! - [`services`]: the last health of each service of a node, and when it is due for an alert.
+//! - `trends`: the last hour and the stored periods of series, and their courses.
 //! - [`subsystems`]: which subsystems are ready.
 //! - [`emission`]: whether and how fast events are delivered to a subscription, given its health, and the queue of
 //!   those held back.
@@ -69,6 +70,8 @@ pub mod services;
 pub mod store_settings;
 pub mod subscription_health;
 pub mod subsystems;
+#[doc(hidden)]
+pub mod trends;
 
 mod truncated;
 mod wildcard;
