@@ -1,12 +1,13 @@
 //! The [history](bellwether_protocol::history) of a node. Nothing but its own readers ever waits for it.
 //!
 //! `recording` follows the backlogs and adds their messages to this node's disk and to a holder's. `serving` answers other nodes,
-//! and `reading` puts the pieces of a feed together for a replay.
+//! and `reading` puts the pieces of a feed together for a replay. `trends` is one more feed, which no replay reads.
 
 mod packing;
 mod reading;
 mod recording;
 mod serving;
+mod trends;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,6 +27,8 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::reading::PieceReader;
 pub(crate) use self::serving::answer;
+use self::trends::TRENDS;
+pub use self::trends::{StoredTrends, Stretch, TrendFeed};
 use crate::blocking::on_disk;
 use crate::mesh::Mesh;
 
@@ -48,6 +51,8 @@ pub struct NodeHistory {
     written: Vec<Instance>,
     /// The instances of which this node sends and holds copies.
     copied: Vec<Instance>,
+    /// `None` if `metrics` must not reach the disk.
+    trends: Option<TrendFeed>,
     /// One change of the disk runs at a time, so a disk that hangs takes one thread.
     turn: Arc<Semaphore>,
     busy_since: Mutex<Option<Instant>>,
@@ -70,6 +75,7 @@ impl NodeHistory {
         cluster: &str,
         written: Vec<Instance>,
         copied: Vec<Instance>,
+        trends: Option<TrendFeed>,
     ) -> Arc<Self> {
         for instance in &written {
             if let Some(log) = files.log(*instance, &broker.source().node) {
@@ -82,6 +88,7 @@ impl NodeHistory {
             cluster: cluster.to_owned(),
             written,
             copied,
+            trends,
             turn: Arc::new(Semaphore::new(1)),
             busy_since: Mutex::default(),
             is_listed: watch::Sender::new(false),
@@ -137,7 +144,12 @@ impl NodeHistory {
         HistoryReport {
             bytes: self.files.bytes(),
             since: self.written.iter().filter_map(oldest).collect(),
-            lacks_holder: self.is_copied.lock().values().any(|is_copied| !is_copied),
+            // Among nodes of 0.5.0, trends have no holder although all messages have one.
+            lacks_holder: self
+                .is_copied
+                .lock()
+                .iter()
+                .any(|(instance, is_copied)| *instance != TRENDS && !is_copied),
             problem: self
                 .hangs()
                 .then(|| "the disk hangs".to_owned())

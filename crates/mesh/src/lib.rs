@@ -67,7 +67,7 @@ pub use self::carrying::TunnelFigures;
 pub use self::confirmation::Outcome;
 pub use self::copies::CopySettings;
 pub use self::endpoint::bind_second;
-pub use self::history::NodeHistory;
+pub use self::history::{NodeHistory, StoredTrends, Stretch, TrendFeed};
 pub use self::host::{SocketFactory, TcpConnection, TcpPort, UdpSockets};
 pub use self::identity::IdentityError;
 pub use self::keys::MemberKeys;

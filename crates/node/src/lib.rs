@@ -116,6 +116,8 @@ pub use bellwether_message::views::LiveReport;
 
 #[doc(hidden)]
 pub use bellwether_reporting::audit;
+#[doc(hidden)]
+pub use bellwether_reporting::trends;
 #[doc(inline)]
 pub use bellwether_reporting::{
     alerts, emitters, integration, log_bridge, metrics, services, subscription_health, subsystems,

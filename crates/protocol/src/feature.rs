@@ -56,6 +56,8 @@ named! {
         History = "history",
         /// Chooses the holders of feeds with [servers first](crate::carrying::servers_first), once all candidates do.
         ServersFirst = "servers-first",
+        /// Holds copies of the trends of series in its history. It depends on settings.
+        Trends = "trends",
     }
 }
 

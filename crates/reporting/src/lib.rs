@@ -21,6 +21,8 @@ pub mod subscription_health;
 pub mod subsystems;
 #[doc(hidden)]
 pub mod systemctl;
+#[doc(hidden)]
+pub mod trends;
 
 pub use self::context::InstanceInfo;
 pub use self::node::ReportingNode;

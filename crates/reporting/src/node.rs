@@ -11,7 +11,7 @@ use bellwether_broker::{Broker, PublishError, PublishObserver};
 use bellwether_config::{Config, IntegrationSettings};
 use bellwether_lock::Mutex;
 use bellwether_mesh::records::agreement::Parts;
-use bellwether_mesh::{Mesh, Supervisor};
+use bellwether_mesh::{Mesh, NodeHistory, Supervisor};
 use bellwether_message::{Draft, Instance};
 use bellwether_problems::Kind;
 use bellwether_store::{Disk, DiskHealth};
@@ -30,6 +30,7 @@ use crate::rules::series::OwnSeries;
 use crate::services::{self, ServicesPart, ServicesState};
 use crate::subscription_health::{self, HealthPart, SubscriptionHealthState};
 use crate::subsystems::SubsystemsPart;
+use crate::trends::{self, TrendsPart, TrendsState};
 
 /// Interval at which the keeper of alerts takes its steps.
 const KEEP_EVERY: Duration = Duration::from_secs(1);
@@ -55,6 +56,7 @@ struct State {
     subsystems: SubsystemsPart,
     logs: LogsPart,
     emitters: EmittersPart,
+    trends: TrendsPart,
 }
 
 impl ReportingNode {
@@ -101,6 +103,12 @@ impl ReportingNode {
         Self { state }
     }
 
+    /// Begins to keep the trends of the node's series, also in its history if it has one. Call it once.
+    #[doc(hidden)]
+    pub fn start_trends(node: &Self, history: Option<Arc<NodeHistory>>) {
+        trends::spawn(&node.state.trends, history);
+    }
+
     /// Applies the settings that differ in `newer`.
     pub fn apply(node: &Self, older: &IntegrationSettings, newer: &IntegrationSettings) {
         if older == newer {
@@ -126,9 +134,10 @@ impl ReportingNode {
         node.state.metrics.apply_thresholds(older, newer);
     }
 
-    /// Reports that the node stops, and hands over its records of alerts. No other report follows.
+    /// Reports that the node stops, hands over its records of alerts, and stores its last trends. No other report follows.
     pub fn report_stop(node: &Self) {
         agreement::hand_over(&node.state);
+        node.state.trends.store_last();
         for event in ["stopping", "stopped"] {
             system::report(&node.state.reporters, event);
         }
@@ -186,6 +195,7 @@ impl State {
         metrics.apply_thresholds(&IntegrationSettings::default(), settings);
         Self {
             reporters: Part::new(&context, Findings::default(), alerts.clone()),
+            trends: Part::new(&context, TrendsState::default(), metrics.clone()),
             metrics,
             services: Part::new(&context, ServicesState::default(), alerts.clone()),
             subsystems: Part::new(&context, watch::Sender::default(), ()),

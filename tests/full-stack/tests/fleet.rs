@@ -32,6 +32,8 @@ mod replaced_seed;
 mod replacing;
 #[path = "fleet/stopping.rs"]
 mod stopping;
+#[path = "fleet/trends.rs"]
+mod trends;
 #[path = "fleet/voters.rs"]
 mod voters;
 #[path = "fleet/webhooks.rs"]

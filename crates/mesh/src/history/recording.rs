@@ -20,6 +20,7 @@ use tokio::time::{Instant, Interval, timeout};
 
 use super::NodeHistory;
 use super::serving::{LIMITS, additions, fillings};
+use super::trends::TRENDS;
 use crate::mesh::Mesh;
 use crate::questions::{NoAnswer, Raw};
 
@@ -44,8 +45,13 @@ pub(super) async fn run(history: &Arc<NodeHistory>, mesh: Option<&Mesh>, mut tic
     let own = history
         .written
         .iter()
+        .chain(history.keeps_trends().then_some(&TRENDS))
         .map(|instance| Recorder::new(history, *instance, None));
-    let copied = history.copied.iter().filter(|_| mesh.is_some());
+    let copied = history
+        .copied
+        .iter()
+        .chain(history.holds_trends().then_some(&TRENDS))
+        .filter(|_| mesh.is_some());
     let mut idle: Vec<Recorder> = own
         .chain(copied.map(|instance| Recorder::new(history, *instance, mesh)))
         .collect();
@@ -122,7 +128,7 @@ impl Recorder {
 
     /// Whether there are messages to add, and somewhere to add them. Chooses the holder.
     fn is_due(&mut self) -> bool {
-        let broker = &self.history.broker;
+        let broker = self.history.broker_of(self.instance);
         let backlog = broker.backlog_extent(self.instance);
         let has_news = |next: u64| next.max(backlog.oldest) <= backlog.head;
         let Some(copy) = &mut self.copy else {
@@ -134,9 +140,11 @@ impl Recorder {
         if !has_news(self.next) && !may_fill && (backlog.head == 0 || copy.chosen_at.elapsed() < CHECK_EVERY) {
             return false;
         }
-        let holder = copy
-            .choice
-            .choose(&broker.source().node, &candidates(&copy.mesh), self.started.elapsed());
+        let holder = copy.choice.choose(
+            &broker.source().node,
+            &candidates(&copy.mesh, self.instance),
+            self.started.elapsed(),
+        );
         if holder != copy.holder {
             // The previous holder may never return, so the next gets all that is still in memory.
             (self.next, copy.fills_at) = (1, Instant::now());
@@ -152,7 +160,7 @@ impl Recorder {
     async fn record(&mut self) {
         let (began, mut waiting) = (Instant::now(), Vec::new());
         self.history
-            .broker
+            .broker_of(self.instance)
             .read_batches(self.instance, self.next, usize::MAX, &mut waiting);
         let sizes: Vec<u64> = waiting.iter().map(|tail| frames_of(tail).len() as u64).collect();
         let allowed = self
@@ -218,7 +226,7 @@ impl Recorder {
     /// The first seq from `seq` on that this node may still have, and consecutive messages from there. `None` if the disk cannot
     /// be read at present.
     async fn read_from(&self, seq: u64) -> Option<(u64, Vec<BatchTail>)> {
-        let (broker, mut batches) = (&self.history.broker, Vec::new());
+        let (broker, mut batches) = (self.history.broker_of(self.instance), Vec::new());
         let oldest = broker
             .read_batches(self.instance, seq, FILLED_BATCHES, &mut batches)
             .oldest;
@@ -230,6 +238,7 @@ impl Recorder {
             Some(store) => store.open(own.epoch, seq),
             None => self
                 .history
+                .files
                 .log(self.instance, &own.node)
                 .and_then(|log| FeedStore::open(&log, own.epoch, seq)),
         };
@@ -258,7 +267,7 @@ impl Recorder {
                 self.record().await;
             }
         }
-        let broker = &self.history.broker;
+        let broker = self.history.broker_of(self.instance);
         if self.next > 1 && self.next > broker.head(self.instance) {
             let end = self.empty_addition(self.next, broker.sealer(self.instance).key());
             self.add(end).await;
@@ -363,14 +372,19 @@ fn framed(tail: &BatchTail) -> Bytes {
     frames.freeze()
 }
 
-/// The nodes that can hold a copy for this node.
-fn candidates(mesh: &Mesh) -> Vec<Candidate> {
+/// The nodes that can hold a copy of an instance for this node.
+fn candidates(mesh: &Mesh, instance: Instance) -> Vec<Candidate> {
+    let needed = if instance == TRENDS {
+        Feature::Trends
+    } else {
+        Feature::History
+    };
     let shared = &mesh.shared;
     let mut able: Vec<_> = shared
         .links
         .sessions()
         .iter()
-        .filter(|session| session.features.has(Feature::History) && !session.features.has(Feature::Ephemeral))
+        .filter(|session| session.features.has(needed) && !session.features.has(Feature::Ephemeral))
         .filter(|session| shared.zones.is_none() || session.shares_zone)
         .map(|session| session.peer.node.clone())
         .collect();
@@ -409,16 +423,17 @@ impl NodeHistory {
         if let Some(mesh) = mesh {
             let _ = timeout(CHECK_EVERY, mesh.joined()).await;
         }
+        let is_kept = |instance| self.covers(instance) || instance == TRENDS && self.keeps_trends();
         let mut announced = Instance::ALL.map(|instance| (instance, Limits::default()));
         loop {
             ticks.tick().await;
-            for (instance, announced) in announced.iter_mut().filter(|(instance, _)| self.covers(*instance)) {
+            for (instance, announced) in announced.iter_mut().filter(|(instance, _)| is_kept(*instance)) {
                 let (instance, own, limits) = (*instance, self.broker.source().node.clone(), self.limits(*instance));
                 if std::mem::replace(announced, limits) == limits {
                     continue;
                 }
                 if let Some(mesh) = mesh {
-                    let holders = candidates(mesh).into_iter().map(|candidate| candidate.node);
+                    let holders = candidates(mesh, instance).into_iter().map(|candidate| candidate.node);
                     mesh.ask_all(&LIMITS, holders, &(instance, own.clone(), limits))
                         .all()
                         .await;

@@ -14,6 +14,7 @@ use bellwether_protocol::replay::plan::Unlisted;
 use quinn::SendStream;
 use tokio::time::timeout;
 
+use super::trends::TRENDS;
 use super::{HANGS_AFTER, NodeHistory};
 use crate::mesh::Mesh;
 use crate::questions::{NoAnswer, Raw, Subject};
@@ -31,13 +32,22 @@ pub(super) const LIMITS: Subject<(Instance, NodeId, Limits), ()> =
 
 /// An [`Addition`] to a copy. The answer is the next seq that the holder needs. A node that cannot hold the copy refuses.
 pub(super) fn additions(instance: Instance) -> Subject<Raw, u64> {
-    Subject::new("history-addition", Lane::of(instance)).within(HANGS_AFTER)
+    Subject::new("history-addition", lane_of(instance)).within(HANGS_AFTER)
 }
 
 /// An [`Addition`] that lies in a hole of a copy, answered like [`additions`]. Nodes of 0.5.0 refuse this subject. As an ordinary
 /// addition, they would discard the messages and answer with success.
 pub(super) fn fillings(instance: Instance) -> Subject<Raw, u64> {
-    Subject::new("history-filling", Lane::of(instance)).within(HANGS_AFTER)
+    Subject::new("history-filling", lane_of(instance)).within(HANGS_AFTER)
+}
+
+/// The few records of trends are no reason for an idle node to keep a further connection open.
+fn lane_of(instance: Instance) -> Lane {
+    if instance == TRENDS {
+        Lane::Urgent
+    } else {
+        Lane::of(instance)
+    }
 }
 
 impl Mesh {
@@ -111,8 +121,9 @@ impl NodeHistory {
 
     fn accept(&self, Raw(bytes): Raw) -> Option<Addition> {
         let addition = Addition::decode(&bytes.into())?;
-        let is_held =
-            self.copied.contains(&addition.stream.instance) && addition.stream.source.node != self.broker.source().node;
+        let instance = addition.stream.instance;
+        let is_copied = self.copied.contains(&instance) || instance == TRENDS && self.holds_trends();
+        let is_held = is_copied && addition.stream.source.node != self.broker.source().node;
         (is_held && !self.hangs()).then_some(addition)
     }
 

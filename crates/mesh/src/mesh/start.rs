@@ -157,9 +157,10 @@ impl Mesh {
                 false => features,
             };
 
-            let features = match settings.history {
-                Some(_) => features,
-                None => features.without(Feature::History),
+            let features = match &settings.history {
+                Some(history) if history.holds_trends() => features,
+                Some(_) => features.without(Feature::Trends),
+                None => features.without(Feature::History).without(Feature::Trends),
             };
             let bind = |address| {
                 let place = (settings.zone.as_ref(), settings.domain.as_ref());

@@ -126,7 +126,7 @@ impl Node {
             let was_writable = was_writable || !disk.may_block();
             // Before anything is published.
             let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
-            let history = storage::history::open(unwatched, &data_dir, &config, &broker);
+            let history = storage::history::open(unwatched, &data_dir, &config, &broker, clock);
             let clean_stops = match was_writable {
                 true => CleanStops::open(disk.clone(), &data_dir),
                 false => CleanStops::default(),
@@ -176,6 +176,7 @@ impl Node {
                 files,
                 spans.publish_observer(),
             );
+            ReportingNode::start_trends(&reporting, history.clone());
             let refused = above.map(|(_, refused)| refused.later_messages());
             let now = (broker.timestamp(), reporting.uptime());
             let (later, keeper) = LaterMessages::open(disk.clone(), &data_dir, now, refused);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bellwether_broker::{Broker, Storage};
 use bellwether_config::{Config, Origin};
-use bellwether_mesh::{Feature, Mesh, NodeHistory};
-use bellwether_message::Instance;
+use bellwether_mesh::{Feature, Mesh, NodeHistory, TrendFeed};
+use bellwether_message::{Instance, Source, WallClock};
 use bellwether_store::Disk;
 use bellwether_store::history::HistoryFiles;
 
@@ -22,7 +22,13 @@ const STORED: [Instance; 3] = [Instance::Alerts, Instance::Audit, Instance::Secu
 /// Opens the history, if the node keeps any. Call it once the stored instances are attached to the broker.
 ///
 /// `disk` must not be watched: a write of history that fails is no reason for an alert, or to move streams.
-pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, config: &Config, broker: &Broker) -> Option<Arc<NodeHistory>> {
+pub(crate) fn open(
+    disk: Arc<dyn Disk>,
+    data_dir: &Path,
+    config: &Config,
+    broker: &Broker,
+    clock: WallClock,
+) -> Option<Arc<NodeHistory>> {
     if !config.keeps_history || config.history_bytes == 0 {
         return None;
     }
@@ -40,6 +46,11 @@ pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, config: &Config, broker
         .chain(STORED)
         .filter(may_reach_disk)
         .filter(has_default_copies);
+    let trends = may_reach_disk(&Instance::Metrics).then(|| {
+        // Configured copies have the messages of `metrics`, and so do not replace the copy of the trends.
+        let is_copied = has_default_copies(&Instance::Metrics) || broker.settings(Instance::Metrics).copies > 0;
+        TrendFeed::new(&config.cluster, Source::clone(broker.source()), clock, is_copied)
+    });
 
     let files = HistoryFiles::open(disk, data_dir, broker.source().clone(), &written, config.history_bytes);
     if let Err(err) = files.delete_superseded(|epoch| broker.has_continued(epoch)) {
@@ -51,6 +62,7 @@ pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, config: &Config, broker
         &config.cluster,
         written,
         copied.collect(),
+        trends,
     ))
 }
 

@@ -25,6 +25,7 @@ use crate::services::Services;
 use crate::subscription_health::circuit_breaker::{BreakerHandle, BreakerInfo, BreakerOptions};
 use crate::subscription_health::{SubscriptionHealthTracker, published_settings};
 use crate::subsystems::Subsystems;
+use crate::trends::Trends;
 
 impl ReportingNode {
     /// The membership view: this node and every known member, by node id.
@@ -129,6 +130,15 @@ impl ReportingNode {
     /// The alerts known to this node.
     pub fn alerts(&self) -> Alerts {
         self.state.alerts.alerts()
+    }
+
+    /// The series of the mesh, with their courses.
+    #[doc(hidden)]
+    pub fn trends(&self) -> Trends {
+        Trends {
+            node: self.state.trends.clone(),
+            services: self.services(),
+        }
     }
 
     /// The services of the mesh.

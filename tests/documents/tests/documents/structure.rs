@@ -21,12 +21,13 @@ const STREAMS: [&str; 12] = [
     "rules",
 ];
 /// The folders of `reporting/src`, from the top.
-const REPORTING: [&str; 14] = [
+const REPORTING: [&str; 15] = [
     "node",
     "emitters",
     "log_bridge",
     "subsystems",
     "subscription_health",
+    "trends",
     "services",
     "metrics",
     "reporters",

@@ -75,7 +75,7 @@ impl Fleet {
         self.running().into_iter().find(holds).unwrap()
     }
 
-    async fn restart(&mut self, hosts: &[usize]) {
+    pub(crate) async fn restart(&mut self, hosts: &[usize]) {
         self.terminate(hosts).await;
         for host in hosts {
             self.start(*host).await;
