@@ -58,6 +58,7 @@ mod event_types;
 mod groups;
 mod integration;
 mod later;
+mod series;
 mod services;
 mod subscription_health;
 mod subsystems;

@@ -26,9 +26,9 @@ use crate::api::Api;
 use crate::request::accepts;
 use crate::{
     alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
-    groups, integration, job_answer, later, mesh_view, metrics, otlp, probes, problems, processes, publish, services,
-    silences, socket, streams, subscribe, subscription_health, subsystems, team, thresholds, topics, typed_publish,
-    views, work,
+    groups, integration, job_answer, later, mesh_view, metrics, otlp, probes, problems, processes, publish, series,
+    services, silences, socket, streams, subscribe, subscription_health, subsystems, team, thresholds, topics,
+    typed_publish, views, work,
 };
 
 /// Version of the OpenAPI specification.
@@ -64,6 +64,7 @@ fn all() -> Vec<Route> {
         subscription_health::routes(),
         subsystems::routes(),
         services::routes(),
+        series::routes(),
         circuit_breaker::routes(),
         alerts::routes(),
         silences::routes(),

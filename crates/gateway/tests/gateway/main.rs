@@ -38,6 +38,7 @@ mod processes;
 mod publish;
 mod records;
 mod resuming;
+mod series;
 mod services;
 mod sessions;
 mod socket;
