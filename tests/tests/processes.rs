@@ -34,6 +34,7 @@ mod processes {
     mod storage;
     mod streams;
     mod team;
+    mod trends;
     mod unauthenticated_peers;
     mod zones;
 }

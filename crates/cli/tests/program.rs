@@ -16,6 +16,7 @@ mod program {
     mod keys;
     mod kv;
     mod log;
+    mod metrics;
     mod node;
     mod publish;
     mod request;

@@ -21,6 +21,7 @@ mod later;
 mod lists;
 mod logs;
 mod message_command;
+mod metrics;
 mod processes;
 mod publish;
 mod reply;
@@ -79,6 +80,7 @@ commands! {
         Ack(alerts::Acknowledge),
         Silence(silence::Silence),
         Logs(logs::Logs),
+        Metrics(metrics::Metrics),
         Members(lists::Members),
         Doctor(doctor::Doctor),
         Pub(publish::Publish),
