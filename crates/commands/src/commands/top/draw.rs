@@ -166,7 +166,11 @@ fn views(state: &State, hidden: usize) -> Line<'static> {
             true => Style::new().add_modifier(Modifier::REVERSED),
             false => Style::new(),
         };
-        Span::styled(format!("{space}{} {} ", place + 1, view.name()), style)
+        let name = match view {
+            View::Subscribers if hidden > 0 => "subs",
+            _ => view.name(),
+        };
+        Span::styled(format!("{space}{} {name} ", place + 1), style)
     });
     let more = match hidden {
         0 => String::new(),
