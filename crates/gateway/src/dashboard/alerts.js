@@ -1,9 +1,9 @@
 // The list of alerts, and their acknowledgement.
 
-import { Children, byId, make, readStorage, setAttribute, setHidden, setText, writeStorage } from './dom.js';
+import { Children, byId, inputById, make, readStorage, setAttribute, setHidden, setText, writeStorage } from './dom.js';
 import { clock, count, duration, list, plural } from './format.js';
 import { SEVERITIES, createBadge } from './members.js';
-import { getJson, postJson } from './node.js';
+import { getJson, messageOf, postJson } from './node.js';
 import { alertLink } from './story.js';
 
 /** Any more are only counted. */
@@ -19,7 +19,7 @@ export class Alerts {
 
   constructor(invalidate) {
     this.#invalidate = invalidate;
-    byId('alerts-all').addEventListener('change', invalidate);
+    inputById('alerts-all').addEventListener('change', invalidate);
   }
 
   async load() {
@@ -27,14 +27,14 @@ export class Alerts {
       this.known = await getJson('v1/alerts?state=all');
       this.#error = null;
     } catch (err) {
-      this.#error = err.message;
+      this.#error = messageOf(err);
     }
     this.#invalidate();
   }
 
   /** Returns whether any are listed. */
   show() {
-    const all = byId('alerts-all').checked;
+    const all = inputById('alerts-all').checked;
     const wanted = this.known.filter((alert) => all || alert.state !== 'cleared');
     this.#rows.show(wanted.slice(0, MAX_LISTED), (alert) => alert.alert_id);
     const open = this.known.filter((alert) => alert.state === 'open').length;
@@ -98,7 +98,7 @@ function createAlert(reload) {
       setHidden(form, true);
       reload();
     } catch (err) {
-      setText(error, `Not acknowledged: ${err.message}`);
+      setText(error, `Not acknowledged: ${messageOf(err)}`);
       setHidden(error, false);
     }
   });

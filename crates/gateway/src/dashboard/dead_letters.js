@@ -1,3 +1,4 @@
+// @ts-check
 // The messages that the workers of a group could not finish: lists those of one group, and hands them out again.
 //
 // Nodes count dead letters from their start on, and do not record which were handed out again. So the browser remembers
@@ -5,7 +6,13 @@
 
 import { Children, byId, make, readStorage, setHidden, setText, writeStorage } from './dom.js';
 import { clock, plural } from './format.js';
-import { postJson, request } from './node.js';
+import { isDenied, messageOf, postJson, request } from './node.js';
+
+/**
+ * @typedef {import('./message.js').Envelope & {headers?: Record<string, string>}} Letter
+ * @typedef {{ids: string[], counts: Record<string, [number, number]>}} Settled
+ * @typedef {{letter: Letter, error: string}} Row
+ */
 
 /** Number of letters in the list, the latest. */
 const MAX_LISTED = 100;
@@ -23,19 +30,31 @@ export class DeadLetters {
   /**
    * What the user has settled, by group: the `ids` of letters, and the `counts` by node, `[epoch, number]`. Letters of
    * earlier epochs are not counted, as in the metrics of the node.
+   * @type {Map<string, Settled>}
    */
   #settled = new Map();
-  /** The group whose letters are listed, or null. */
-  #group = null;
+  /** The group whose letters are listed; empty while the list is closed. */
+  #group = '';
+  /** @type {Letter[]} */
   #letters = [];
-  /** Dead letters of each node when the list was requested: `[node, epoch, number]`. */
+  /**
+   * Dead letters of each node when the list was requested: `[node, epoch, number]`.
+   * @type {[string, number, number][]}
+   */
   #counted = [];
-  /** Why letters were not sent, by id. */
+  /**
+   * Why letters were not sent, by id.
+   * @type {Map<string, string>}
+   */
   #errors = new Map();
+  /** @type {Set<string>} */
   #sending = new Set();
+  /** @type {Element | null} */
   #opener = null;
+  /** @type {Children<Row>} */
   #rows = new Children(byId('letters-list'), ({ letter }) => createLetter(letter, () => this.#send([letter])));
 
+  /** @param {{mesh: import('./mesh.js').Mesh, invalidate: () => void}} page */
   constructor({ mesh, invalidate }) {
     this.#mesh = mesh;
     this.#invalidate = invalidate;
@@ -51,6 +70,7 @@ export class DeadLetters {
 
   /** The number of dead letters that are not settled, for each group that has had any since its nodes started. */
   waiting() {
+    /** @type {Map<string, number>} */
     const waiting = new Map();
     for (const { name, snapshot } of this.#mesh.scope(null)) {
       for (const [group, { dead }] of Object.entries(snapshot.groups ?? {})) {
@@ -61,7 +81,10 @@ export class DeadLetters {
     return waiting;
   }
 
-  /** Lists the dead letters of a group. */
+  /**
+   * Lists the dead letters of a group.
+   * @param {string} group
+   */
   async list(group) {
     this.#group = group;
     this.#opener = document.activeElement;
@@ -84,7 +107,7 @@ export class DeadLetters {
       const missing = response.headers.has('bellwether-incomplete') ? ' Some are missing: a node has not answered in time, or they are too large.' : '';
       this.#show(`${found}${settled}.${missing}`);
     } catch (err) {
-      if (this.#group === group) this.#show(`Cannot load the dead letters: ${err.message}`);
+      if (this.#group === group) this.#show(`Cannot load the dead letters: ${messageOf(err)}`);
     }
   }
 
@@ -94,8 +117,9 @@ export class DeadLetters {
     return this.#letters.filter(({ id }) => !ids.includes(id));
   }
 
+  /** @param {string | null} words */
   #show(words = null) {
-    if (this.#group === null) return;
+    if (this.#group === '') return;
     const list = byId('letters-list');
     const hadFocus = list.contains(document.activeElement);
     this.#rows.show(this.#open().map((letter) => ({ letter, error: this.#errors.get(letter.id) ?? '' })), ({ letter }) => letter.id);
@@ -106,12 +130,15 @@ export class DeadLetters {
   }
 
   #close() {
-    this.#group = null;
+    this.#group = '';
     setHidden(byId('letters'), true);
-    this.#opener?.focus();
+    if (this.#opener instanceof HTMLElement) this.#opener.focus();
   }
 
-  /** Hands letters out again, one after the other. */
+  /**
+   * Hands letters out again, one after the other.
+   * @param {Letter[]} letters
+   */
   async #send(letters) {
     const group = this.#group;
     let sent = 0;
@@ -123,9 +150,9 @@ export class DeadLetters {
         this.#settle(group, id);
         sent += 1;
       } catch (err) {
-        this.#errors.set(id, `Not sent: ${err.message}`);
+        this.#errors.set(id, `Not sent: ${messageOf(err)}`);
         // The others would be refused as well.
-        if (err.reason === 'denied') return;
+        if (isDenied(err)) return;
       } finally {
         this.#sending.delete(id);
         this.#show();
@@ -134,11 +161,15 @@ export class DeadLetters {
     if (sent > 0 && this.#group === group) this.#show(`${plural(sent, 'message')} handed out again.`);
   }
 
+  /**
+   * @param {string} group
+   * @param {string} id
+   */
   #settle(group, id) {
     const settled = this.#read(group);
     const [, node, epoch] = id.split('/');
     const current = this.#mesh.nodes.get(node)?.snapshot?.epoch;
-    if (String(current) === epoch) settled.counts[node] = [current, this.#settledOf(group, node, current) + 1];
+    if (current !== undefined && String(current) === epoch) settled.counts[node] = [current, this.#settledOf(group, node, current) + 1];
     settled.ids.push(id);
     this.#write(group, settled);
   }
@@ -152,17 +183,23 @@ export class DeadLetters {
     this.#show('Dismissed: this browser does not report them again.');
   }
 
+  /**
+   * @param {string} group
+   * @param {string} node
+   * @param {number} epoch
+   */
   #settledOf(group, node, epoch) {
     const [of, number] = this.#read(group).counts[node] ?? [];
     return of === epoch ? number : 0;
   }
 
+  /** @param {string} group */
   #read(group) {
     let settled = this.#settled.get(group);
     if (!settled) {
       settled = { ids: [], counts: {} };
       try {
-        Object.assign(settled, JSON.parse(readStorage('localStorage', KEY + group)));
+        Object.assign(settled, JSON.parse(readStorage('localStorage', KEY + group) ?? '{}'));
       } catch {
         // Damaged: all letters are reported again.
       }
@@ -171,17 +208,31 @@ export class DeadLetters {
     return settled;
   }
 
+  /**
+   * @param {string} group
+   * @param {Settled} settled
+   */
   #write(group, settled) {
     settled.ids = settled.ids.slice(-MAX_REMEMBERED);
     writeStorage('localStorage', KEY + group, JSON.stringify(settled));
   }
 }
 
-/** Keeps numbers as they are written. Older browsers round long ones. */
+/**
+ * Keeps numbers as they are written. Older browsers round long ones.
+ * @param {string} key
+ * @param {unknown} value
+ * @param {{source: string}} [context]
+ */
 function withAllDigits(key, value, context) {
-  return typeof value === 'number' && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
+  const { rawJSON } = /** @type {{rawJSON?: (text: string) => unknown}} */ (JSON);
+  return typeof value === 'number' && rawJSON && context ? rawJSON(context.source) : value;
 }
 
+/**
+ * @param {Letter} letter
+ * @param {() => void} onSend
+ */
 function createLetter({ id, instance, topic, timestamp, headers = {}, payload, payload_base64: base64 }, onSend) {
   const text = base64 ?? (typeof payload === 'string' ? payload : JSON.stringify(payload));
   const again = make('button', { type: 'button' }, 'Send again');
@@ -194,6 +245,7 @@ function createLetter({ id, instance, topic, timestamp, headers = {}, payload, p
     make('p', { class: 'muted' }, `${clock(timestamp)}, after ${plural(Number(headers['dead-letter-deliveries'] ?? 1), 'delivery', 'deliveries')}, ${id}`), error);
   return {
     element,
+    /** @param {Row} row */
     update({ error: words }) {
       setText(error, words);
       setHidden(error, words === '');

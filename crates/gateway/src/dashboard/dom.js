@@ -1,11 +1,42 @@
+// @ts-check
 // Helpers for the DOM: create elements, set text, keep lists in order. Data from nodes is always inserted as text,
 // never as HTML. Also wraps the browser's storage.
 
+/**
+ * @typedef {string | number | boolean | null | undefined} Value
+ * @typedef {Record<string, Value>} Attributes
+ * @typedef {Node | string | null | undefined} Child
+ * @typedef {'localStorage' | 'sessionStorage'} StorageName
+ */
+
 const SVG = 'http://www.w3.org/2000/svg';
 
-export const byId = (id) => document.getElementById(id);
+/**
+ * An element of `index.html`. Throws if it is missing, or of another kind.
+ * @template {Element} E
+ * @param {string} id
+ * @param {new () => E} kind
+ */
+export function elementById(id, kind) {
+  const element = document.getElementById(id);
+  if (element instanceof kind) return element;
+  throw new Error(`the page has no ${kind.name} with the id ${id}`);
+}
 
-/** The text stored under a key in `localStorage` or `sessionStorage`, or null. */
+/** @param {string} id */
+export const byId = (id) => elementById(id, HTMLElement);
+/** @param {string} id */
+export const inputById = (id) => elementById(id, HTMLInputElement);
+/** @param {string} id */
+export const selectById = (id) => elementById(id, HTMLSelectElement);
+/** @param {string} id */
+export const bodyOf = (id) => elementById(id, HTMLTableElement).tBodies[0];
+
+/**
+ * The text stored under a key in `localStorage` or `sessionStorage`, or null.
+ * @param {StorageName} storage
+ * @param {string} key
+ */
 export function readStorage(storage, key) {
   try {
     return globalThis[storage].getItem(key);
@@ -14,6 +45,11 @@ export function readStorage(storage, key) {
   }
 }
 
+/**
+ * @param {StorageName} storage
+ * @param {string} key
+ * @param {string} text
+ */
 export function writeStorage(storage, key, text) {
   try {
     globalThis[storage].setItem(key, text);
@@ -22,23 +58,45 @@ export function writeStorage(storage, key, text) {
   }
 }
 
-/** Creates an element with attributes (null and false are omitted) and children, which are elements or texts. */
+/**
+ * Creates an element with attributes (null and false are omitted) and children, which are elements or texts.
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
 export function make(tag, attributes = {}, ...children) {
   return fill(document.createElement(tag), attributes, children);
 }
 
-/** Creates an SVG element. */
+/**
+ * Creates an SVG element.
+ * @param {keyof SVGElementTagNameMap} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
 export function makeSvg(tag, attributes = {}, ...children) {
   return fill(document.createElementNS(SVG, tag), attributes, children);
 }
 
+/**
+ * @template {Element} E
+ * @param {E} element
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) setAttribute(element, name, value);
   element.append(...children.filter((child) => child !== null && child !== undefined));
   return element;
 }
 
-/** Sets an attribute. Does not touch the DOM if it has that value already. */
+/**
+ * Sets an attribute. Does not touch the DOM if it has that value already.
+ * @param {Element} element
+ * @param {string} name
+ * @param {Value} value
+ */
 export function setAttribute(element, name, value) {
   if (value === null || value === undefined || value === false) {
     if (element.hasAttribute(name)) element.removeAttribute(name);
@@ -48,33 +106,52 @@ export function setAttribute(element, name, value) {
   if (element.getAttribute(name) !== text) element.setAttribute(name, text);
 }
 
-/** Sets the text. Does not touch the DOM if it is the same already. */
+/**
+ * Sets the text. Does not touch the DOM if it is the same already.
+ * @param {Element} element
+ * @param {string | number} text
+ */
 export function setText(element, text) {
   const wanted = String(text);
   const only = element.childNodes.length === 1 ? element.firstChild : null;
-  if (only?.nodeType === Node.TEXT_NODE) {
+  if (only instanceof Text) {
     if (only.data !== wanted) only.data = wanted;
   } else if (wanted !== '' || element.firstChild) {
     element.textContent = wanted;
   }
 }
 
+/**
+ * @param {HTMLElement} element
+ * @param {boolean} hidden
+ */
 export function setHidden(element, hidden) {
   if (element.hidden !== hidden) element.hidden = hidden;
 }
 
-/** Keeps one child element per item, in the order of the items. An item keeps its element as long as it is shown. */
+/**
+ * Keeps one child element per item, in the order of the items. An item keeps its element as long as it is shown.
+ * @template Item
+ */
 export class Children {
   #parent;
   #create;
+  /** @type {Map<unknown, {element: Element, update: (item: Item) => void}>} */
   #shown = new Map();
 
-  /** `create(item)` returns `{element, update(item)}`. */
+  /**
+   * @param {Element} parent
+   * @param {(item: Item) => {element: Element, update: (item: Item) => void}} create
+   */
   constructor(parent, create) {
     this.#parent = parent;
     this.#create = create;
   }
 
+  /**
+   * @param {Item[]} items
+   * @param {(item: Item) => unknown} keyOf
+   */
   show(items, keyOf) {
     const before = this.#shown;
     const shown = new Map();
@@ -90,9 +167,9 @@ export class Children {
     const focused = this.#withFocus();
     let place = this.#parent.firstElementChild;
     for (const { element } of shown.values()) {
-      if (element === place) place = place.nextElementSibling;
+      if (element === place) place = element.nextElementSibling;
       // Moving the focused element would lose the focus, so the elements before it are moved behind it instead.
-      else if (element === focused) place = focused.nextElementSibling;
+      else if (element === focused) place = element.nextElementSibling;
       else this.#parent.insertBefore(element, place);
     }
     this.#shown = shown;
@@ -106,7 +183,11 @@ export class Children {
   }
 }
 
-/** A table row with a cell for each label; `cells` are the cell elements. */
+/**
+ * A table row with a cell for each label; `cells` are the cell elements.
+ * @param {string[]} labels
+ * @param {string[]} numbers
+ */
 export function tableRow(labels, numbers = []) {
   const cells = labels.map((label) => make('td', { 'data-label': label, class: numbers.includes(label) ? 'number' : null }));
   return { element: make('tr', {}, ...cells), cells };

@@ -1,10 +1,17 @@
+// @ts-check
 // Webhooks and on-call services: their state, their waiting messages, and buttons to test and pause them.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, count, duration, plural } from './format.js';
 import { createBadge } from './members.js';
-import { getJson, postJson } from './node.js';
+import { getJson, messageOf, postJson } from './node.js';
 
+/**
+ * @typedef {{name: string, state: string, waiting: number} & Partial<Record<'kind' | 'address' | 'sender' | 'until' | 'oldest'
+ *   | 'last_success' | 'failing_since' | 'reason', string | null>>} Endpoint
+ */
+
+/** @type {Record<string, [string, string]>} */
 const STATES = {
   active: ['●', 'active'],
   degraded: ['▲', 'failing'],
@@ -12,16 +19,25 @@ const STATES = {
   disabled: ['✕', 'disabled'],
   unserved: ['✕', 'no node sends'],
 };
-/** States with the colours of members. */
+/**
+ * States with the colours of members.
+ * @type {Record<string, string>}
+ */
 const COLOURS = { active: 'up', disabled: 'down', unserved: 'down' };
 
 export class Endpoints {
-  /** All endpoints, as the node lists them. */
+  /**
+   * All endpoints, as the node lists them.
+   * @type {Endpoint[]}
+   */
   known = [];
+  /** @type {string | null} */
   #error = null;
-  #rows = new Children(byId('endpoints-table').tBodies[0], () => createEndpoint(() => this.load()));
+  /** @type {Children<Endpoint>} */
+  #rows = new Children(bodyOf('endpoints-table'), (endpoint) => createEndpoint(endpoint, () => this.load()));
   #invalidate;
 
+  /** @param {() => void} invalidate */
   constructor(invalidate) {
     this.#invalidate = invalidate;
   }
@@ -31,7 +47,7 @@ export class Endpoints {
       this.known = await getJson('v1/endpoints');
       this.#error = null;
     } catch (err) {
-      this.#error = err.message;
+      this.#error = messageOf(err);
     }
     this.#invalidate();
   }
@@ -46,7 +62,11 @@ export class Endpoints {
   }
 }
 
-function createEndpoint(reload) {
+/**
+ * @param {Endpoint} endpoint
+ * @param {() => void} reload
+ */
+function createEndpoint(endpoint, reload) {
   const { element, cells } = tableRow(['State', 'Endpoint', 'Address', 'Sent by', 'Waiting', 'Last success', 'Problem', 'Actions'], ['Waiting']);
   const [state, name, address, sender, waiting, success, problem, actions] = cells;
   const badge = createBadge();
@@ -55,15 +75,15 @@ function createEndpoint(reload) {
   const toggle = make('button', { type: 'button' });
   const answer = make('small', { role: 'status' });
   actions.append(test, ' ', toggle, ' ', answer);
-  let endpoint = null;
   const isOff = () => endpoint.state === 'paused' || endpoint.state === 'disabled';
+  /** @param {string} action */
   const act = async (action) => {
     setText(answer, '…');
     try {
       const result = await postJson(`v1/endpoints/${encodeURIComponent(endpoint.name)}/${action}`, {});
       setText(answer, action === 'test' ? `${result.ok ? 'accepted' : 'not accepted'}: ${result.answer}` : '');
     } catch (err) {
-      setText(answer, err.message);
+      setText(answer, messageOf(err));
     }
     reload();
   };
@@ -71,6 +91,7 @@ function createEndpoint(reload) {
   toggle.addEventListener('click', () => act(isOff() ? 'enable' : 'pause'));
   return {
     element,
+    /** @param {Endpoint} row */
     update(row) {
       endpoint = row;
       const shown = row.state === 'active' && row.failing_since ? 'degraded' : row.state;

@@ -1,8 +1,15 @@
+// @ts-check
 // Server-sent events by `fetch`, which unlike `EventSource` can send a token in a header. Reconnects and resumes
 // automatically. Reads only as fast as the page can handle; unread messages wait in the node, which reports those that
 // it has to drop.
 
 import { Refused, request } from './node.js';
+
+/**
+ * @typedef {'open' | 'lost' | 'refused'} State
+ * @typedef {{onEvent: (name: string, data: any, text: string) => void,
+ *   onState: (state: State, words: string, reason?: string | null) => void, silenceMs: number, lastEventId?: string | null}} Options
+ */
 
 const FIRST_WAIT_MS = 250;
 const LONGEST_WAIT_MS = 4000;
@@ -23,6 +30,8 @@ export class EventStream {
    * Calls `onEvent(name, data, text)` for each event, with its data both parsed and as text. Calls `onState(state,
    * words, reason)` with `open`, `lost` (it reconnects) or `refused` (it gives up). Without a byte for `silenceMs` the
    * connection counts as lost.
+   * @param {string} path
+   * @param {Options} options
    */
   constructor(path, { onEvent, onState, silenceMs, lastEventId = null }) {
     this.#path = path;
@@ -70,18 +79,21 @@ export class EventStream {
     }
   }
 
+  /** @param {() => void} onOpen */
   async #once(onOpen) {
     const attempt = new AbortController();
     const stop = () => attempt.abort();
     this.#abort.signal.addEventListener('abort', stop);
     let watchdog = setTimeout(stop, this.#silenceMs);
     try {
+      /** @type {Record<string, string>} */
       const headers = { accept: 'text/event-stream' };
       if (this.#lastEventId) headers['last-event-id'] = this.#lastEventId;
       const response = await request(this.#path, { headers, signal: attempt.signal });
       clearTimeout(watchdog);
       this.#onState('open', '');
       onOpen();
+      if (response.body === null) return;
       const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
       const lines = new Lines();
       let turn = performance.now();
@@ -113,11 +125,13 @@ export class EventStream {
 /** Splits the text of a stream into lines and combines them into events. */
 class Lines {
   #rest = '';
+  /** @type {{name: string, data: string | null, id: string | null}} */
   #event = { name: 'message', data: null, id: null };
 
+  /** @param {string} text */
   *events(text) {
     const lines = (this.#rest + text).split('\n');
-    this.#rest = lines.pop();
+    this.#rest = lines.pop() ?? '';
     if (this.#rest.length > MAX_CHARACTERS) throw new Error('a line is too long');
     for (const line of lines) {
       const event = this.#line(line.endsWith('\r') ? line.slice(0, -1) : line);
@@ -125,6 +139,7 @@ class Lines {
     }
   }
 
+  /** @param {string} line */
   #line(line) {
     const event = this.#event;
     if (line === '') {
@@ -141,4 +156,5 @@ class Lines {
   }
 }
 
+/** @param {number} milliseconds */
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));

@@ -60,7 +60,7 @@ export function findings(problems, deadLetters) {
 function line(id, problems) {
   const [first, ...others] = problems;
   /** @param {'acknowledged_by' | 'follows' | 'silenced'} field */
-  const all = (field) => problems.every((problem) => problem[field]) && list([...new Set(problems.map((problem) => problem[field]))]);
+  const all = (field) => problems.every((problem) => problem[field]) && list([...new Set(problems.map((problem) => problem[field] ?? ''))]);
   const [people, causes, silenced] = [all('acknowledged_by'), all('follows'), all('silenced')];
   const times = problems.flatMap(({ since }) => (since === null ? [] : [Date.parse(since)]));
   const more = others.length > 0 ? ` Likewise ${count(others.length)} more: ${list(others.map(({ subject }) => subject))}.` : '';

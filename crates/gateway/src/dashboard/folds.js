@@ -1,13 +1,19 @@
+// @ts-check
 // Sections that are folded while there is nothing to see in them. Their title is a button that opens and folds them, and
 // a link to a section opens it.
 
 import { byId, make, setAttribute } from './dom.js';
 
+/** @typedef {{section: Element, button: Element, busyAt: number, isIdle: boolean, choice: boolean | null}} Fold */
+
 /** A section stays open for this long after there was something to see, so that it does not open and fold all the time. */
 const IDLE_MS = 60_000;
 
 export class Folds {
-  /** By the id of the section. `choice` is what the user has chosen since the section became busy or idle, or null. */
+  /**
+   * By the id of the section. `choice` is what the user has chosen since the section became busy or idle, or null.
+   * @type {Map<string, Fold>}
+   */
   #folds = new Map();
 
   constructor() {
@@ -20,21 +26,29 @@ export class Folds {
       button.addEventListener('click', () => choose(fold, section.hasAttribute('data-folded')));
     }
     document.addEventListener('click', ({ target }) => {
-      const link = target.closest('a[href^="#"]');
-      if (link) this.open(link.hash.slice(1));
+      const link = target instanceof Element && target.closest('a[href^="#"]');
+      if (link instanceof HTMLAnchorElement) this.open(link.hash.slice(1));
     });
     this.open(location.hash.slice(1));
   }
 
-  /** Opens a section, if it can be folded. */
+  /**
+   * Opens a section, if it can be folded.
+   * @param {string} id
+   */
   open(id) {
     const fold = this.#folds.get(id);
     if (fold) choose(fold, true);
   }
 
-  /** Opens a section in which there is something to see, and folds it once there is not. */
+  /**
+   * Opens a section in which there is something to see, and folds it once there is not.
+   * @param {string} id
+   * @param {boolean} isBusy
+   */
   show(id, isBusy) {
     const fold = this.#folds.get(id);
+    if (!fold) return;
     const now = performance.now();
     if (isBusy) fold.busyAt = now;
     const isIdle = now - fold.busyAt > IDLE_MS;
@@ -43,11 +57,16 @@ export class Folds {
   }
 }
 
+/**
+ * @param {Fold} fold
+ * @param {boolean} isOpen
+ */
 function choose(fold, isOpen) {
   fold.choice = isOpen;
   apply(fold);
 }
 
+/** @param {Fold} fold */
 function apply({ section, button, isIdle, choice }) {
   const active = document.activeElement;
   const isInUse = section.contains(active) && active !== button;

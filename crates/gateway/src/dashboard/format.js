@@ -1,12 +1,19 @@
+// @ts-check
 // Formats numbers and times, in the local time zone.
 
 const COUNT = new Intl.NumberFormat('en');
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
-/** All digits: `1,204`. */
+/**
+ * All digits: `1,204`.
+ * @param {number} number
+ */
 export const count = (number) => COUNT.format(number);
 
-/** At most three significant digits: `0.4`, `12`, `1.2k`. */
+/**
+ * At most three significant digits: `0.4`, `12`, `1.2k`.
+ * @param {number} number
+ */
 export function rate(number) {
   if (!Number.isFinite(number)) return '–';
   if (number >= 999_500) return `${(number / 1e6).toPrecision(3)}M`;
@@ -15,6 +22,7 @@ export function rate(number) {
   return number < 0.05 ? '0' : number.toFixed(1);
 }
 
+/** @param {number} number */
 export function bytes(number) {
   if (!Number.isFinite(number)) return '–';
   let unit = 0;
@@ -25,14 +33,20 @@ export function bytes(number) {
   return `${unit === 0 || number >= 99.5 ? Math.round(number) : number.toPrecision(2)} ${UNITS[unit]}`;
 }
 
-/** Formats microseconds: `0.21 ms`. */
+/**
+ * Formats microseconds: `0.21 ms`.
+ * @param {number} microseconds
+ */
 export function roundTrip(microseconds) {
   const milliseconds = microseconds / 1000;
   if (milliseconds >= 99.5) return `${COUNT.format(Math.round(milliseconds))} ms`;
   return `${milliseconds >= 9.95 ? milliseconds.toFixed(0) : milliseconds.toFixed(milliseconds < 1 ? 2 : 1)} ms`;
 }
 
-/** The two largest units: `3 d 4 h`, `12 min 5 s`, `4 s`. */
+/**
+ * The two largest units: `3 d 4 h`, `12 min 5 s`, `4 s`.
+ * @param {number} milliseconds
+ */
 export function duration(milliseconds) {
   const seconds = Math.max(0, Math.floor(milliseconds / 1000));
   if (seconds < 60) return `${seconds} s`;
@@ -41,27 +55,41 @@ export function duration(milliseconds) {
   return `${Math.floor(seconds / 86_400)} d ${Math.floor((seconds % 86_400) / 3600)} h`;
 }
 
+/** @param {number} number */
 const two = (number) => String(number).padStart(2, '0');
 
-/** `03:12:04`, with the date if it is not today. */
+/**
+ * `03:12:04`, with the date if it is not today.
+ * @param {number | string | undefined} time
+ */
 export function clock(time) {
-  const at = new Date(time);
+  const at = new Date(time ?? NaN);
   if (Number.isNaN(at.getTime())) return '–';
   const text = `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;
   const isToday = at.toDateString() === new Date().toDateString();
   return isToday ? text : `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ${text}`;
 }
 
-/** `03:12:04.250`. */
+/**
+ * `03:12:04.250`.
+ * @param {number | string} time
+ */
 export function exactClock(time) {
   const at = new Date(time);
   return Number.isNaN(at.getTime()) ? '–' : `${clock(time)}.${String(at.getMilliseconds()).padStart(3, '0')}`;
 }
 
-/** `a`, `a and b`, `a, b and 3 more`. */
+/**
+ * `a`, `a and b`, `a, b and 3 more`.
+ * @param {string[]} names
+ */
 export function list(names, most = 4) {
   const shown = names.length > most ? [...names.slice(0, most - 1), `${names.length - most + 1} more`] : names;
   return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`;
 }
 
+/**
+ * @param {number} number
+ * @param {string} one
+ */
 export const plural = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;

@@ -1,11 +1,18 @@
+// @ts-check
 // Messages missing from the tail, newest first.
 
 import { Children, byId, make, setHidden, setText } from './dom.js';
 import { clock, count, plural } from './format.js';
 
+/**
+ * @typedef {{number: number, at: number | null, glyph: string, words: string, facts: string}} Entry
+ * @typedef {{node: string, instance: string, epoch: number}} Feed
+ */
+
 /** Maximum number of entries; the oldest are dropped. */
 const MAX_KEPT = 100;
 
+/** @type {Record<string, string>} */
 export const CAUSES = {
   slow_subscriber: 'this page read too slowly',
   disconnected: 'the stream was disconnected and resumes where it stopped',
@@ -18,11 +25,13 @@ export const CAUSES = {
 };
 
 export class Gaps {
+  /** @type {Entry[]} */
   #kept = [];
   #number = 0;
   #missing = 0;
   #rows = new Children(byId('gaps-list'), createGap);
 
+  /** @param {Feed & {exact: boolean, count: number, cause: string, first: number, last: number}} gap */
   addGap(gap) {
     const number = `${gap.exact ? '' : 'up to '}${plural(gap.count, 'message')}`;
     const cause = CAUSES[gap.cause] ?? gap.cause;
@@ -30,11 +39,17 @@ export class Gaps {
     this.#add('▲', `${number} of ${gap.instance} from ${gap.node} will not arrive: ${cause}.`, `${gap.cause}, sequence ${gap.first} to ${gap.last} of epoch ${gap.epoch}`);
   }
 
+  /** @param {Feed & {tail_unknown: boolean, last_seq: number}} ended */
   addEpochEnded(ended) {
     const tail = ended.tail_unknown ? 'and later ones may be missing' : 'and none are missing after it';
     this.#add('○', `The epoch of ${ended.node} has ended in ${ended.instance}. Its last message here was number ${ended.last_seq}, ${tail}.`, `epoch ${ended.epoch}`);
   }
 
+  /**
+   * @param {string} glyph
+   * @param {string} words
+   * @param {string} facts
+   */
   #add(glyph, words, facts) {
     this.#number += 1;
     this.#kept.unshift({ number: this.#number, at: Date.now(), glyph, words, facts });
@@ -52,6 +67,7 @@ export class Gaps {
   }
 }
 
+/** @param {Entry} gap */
 function createGap(gap) {
   const time = make('time', {}, gap.at === null ? '' : clock(gap.at));
   const element = make('li', {}, make('i', { 'aria-hidden': 'true' }, gap.glyph), time, make('span', {}, gap.words), make('small', { class: 'muted' }, gap.facts));

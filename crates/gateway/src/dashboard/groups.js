@@ -1,21 +1,32 @@
+// @ts-check
 // The work groups: messages that wait, that workers have, and how close they are to deletion; of one node or the mesh.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { count, duration, plural } from './format.js';
 import { groupTotals } from './mesh.js';
+
+/** @import {GroupTotal, Mesh} from './mesh.js' */
 
 const LABELS = ['Group', 'Pending', 'Unanswered', 'Done', 'Repeated', 'Dead letters', 'Oldest', 'Retention used', 'Workers'];
 const NUMBERS = LABELS.slice(1);
 
 export class Groups {
+  /** @type {Children<GroupTotal>} */
   #rows;
 
-  /** Calls `onDeadLetters` with the name of a group to list its dead letters. */
+  /**
+   * Calls `onDeadLetters` with the name of a group to list its dead letters.
+   * @param {(group: string) => void} onDeadLetters
+   */
   constructor(onDeadLetters) {
-    this.#rows = new Children(byId('groups-table').tBodies[0], (group) => createGroup(group, onDeadLetters));
+    this.#rows = new Children(bodyOf('groups-table'), (group) => createGroup(group, onDeadLetters));
   }
 
-  /** Returns whether any group has work. */
+  /**
+   * Returns whether any group has work.
+   * @param {Mesh} mesh
+   * @param {string | null} scope
+   */
   show(mesh, scope) {
     const groups = groupTotals(mesh.scope(scope));
     this.#rows.show(groups, ({ name }) => name);
@@ -27,6 +38,10 @@ export class Groups {
   }
 }
 
+/**
+ * @param {GroupTotal} group
+ * @param {(group: string) => void} onDeadLetters
+ */
 function createGroup({ name: key }, onDeadLetters) {
   const { element, cells } = tableRow(LABELS, NUMBERS);
   const [name, pending, unanswered, done, repeated, dead, oldest, retention, workers] = cells;
@@ -36,6 +51,7 @@ function createGroup({ name: key }, onDeadLetters) {
   dead.append(letters);
   return {
     element,
+    /** @param {GroupTotal} group */
     update(group) {
       setText(name, group.name);
       setText(pending, count(group.pending));

@@ -1,7 +1,7 @@
 // The ten instances: rates, totals, drops by reason, buffers and backlogs; of one node or of the whole mesh.
 
 import { Canvas, drawChart, drawSpark } from './chart.js';
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural, rate } from './format.js';
 import { instanceTotals, totalDropped } from './mesh.js';
 import { LENGTH } from './series.js';
@@ -28,7 +28,7 @@ export class Instances {
   constructor(redraw) {
     this.#redraw = redraw;
     this.#chart = new Canvas(byId('chart'), () => this.#onCanvasChange());
-    this.#rows = new Children(byId('instances-table').tBodies[0], (row) => this.#createRow(row.sum.instance));
+    this.#rows = new Children(bodyOf('instances-table'), (row) => this.#createRow(row.sum.instance));
     byId('instances-idle').addEventListener('click', () => {
       this.#showsIdle = !this.#showsIdle;
       this.#redraw();

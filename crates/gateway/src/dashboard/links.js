@@ -1,34 +1,29 @@
 // @ts-check
 // The table of the links of one member, with their lanes and the epochs of its peers.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural, roundTrip } from './format.js';
 import { MAX_DRAWN, carriedWords, createBadge } from './members.js';
 
 /**
- * @typedef {import('./mesh.js').Mesh} Mesh
- * @typedef {{lane: string, lost_packets: number, congestion_window_bytes: number, mtu_bytes: number}} Lane
- * @typedef {{sent: number, received: number}} Rates
- * @typedef {{name: string, snapshot: {epoch: number, carried?: Record<string, string[]>,
- *   links: {peer: string, round_trip_us: number, lanes: Lane[]}[]} | null, knownMembers: Map<string, {epoch: number}>, lanes: Map<string, Rates>}} Member
+ * @import {LaneRates, Mesh, NodeView} from './mesh.js'
+ * @import {Lane} from './snapshots.js'
  */
 
 /** @type {Record<string, [string, string]>} */
 const EDGES = { up: ['●', 'linked'], 'one-way': ['▲', 'one way'], broken: ['✕', 'not linked'], unknown: ['?', 'unknown'] };
 
 export class Links {
-  #rows = new Children(document.querySelector('#links-table tbody'), createLink);
+  #rows = new Children(bodyOf('links-table'), createLink);
 
   /**
    * @param {Mesh} mesh
    * @param {string | null} chosen
    */
   show(mesh, chosen) {
-    /** @type {Member[]} */
     const members = mesh.list();
     const isCrowded = members.length > MAX_DRAWN;
-    /** @type {Member | undefined} */
-    const from = mesh.nodes.get(chosen ?? mesh.viewer);
+    const from = chosen === null ? mesh.viewerNode() : mesh.nodes.get(chosen);
     let others = from ? members.filter((node) => node !== from) : [];
     let words = from ? `Of ${from.name}, in epoch ${from.snapshot?.epoch ?? '–'}` : '';
     if (from && isCrowded && chosen === null) {
@@ -38,7 +33,7 @@ export class Links {
     setAttribute(byId('links-split'), 'data-crowded', isCrowded);
     setText(byId('links-note'), words);
     setHidden(byId('links-table'), others.length === 0);
-    this.#rows.show(others.map((other) => ({ mesh, from, other })), (/** @type {{other: Member}} */ { other }) => other.name);
+    this.#rows.show(from ? others.map((other) => ({ mesh, from, other })) : [], ({ other }) => other.name);
   }
 }
 
@@ -50,7 +45,7 @@ function createLink() {
   const list = new Children(lanes, createLane);
   return {
     element,
-    /** @param {{mesh: Mesh, from: Member, other: Member}} ends */
+    /** @param {{mesh: Mesh, from: NodeView, other: NodeView}} ends */
     update({ mesh, from, other }) {
       const link = mesh.link(from, other);
       setText(name, other.name);
@@ -65,7 +60,7 @@ function createLink() {
       const own = isUp ? from.snapshot?.links.find(({ peer }) => peer === other.name) : undefined;
       setText(trip, own ? roundTrip(own.round_trip_us) : '–');
       const rows = (own?.lanes ?? []).map((lane) => ({ ...lane, rates: from.lanes.get(`${other.name} ${lane.lane}`) }));
-      list.show(rows, (/** @type {Lane} */ { lane }) => lane);
+      list.show(rows, ({ lane }) => lane);
     },
   };
 }
@@ -74,7 +69,7 @@ function createLane() {
   const element = make('span', { class: 'lane' });
   return {
     element,
-    /** @param {Lane & {rates?: Rates}} lane */
+    /** @param {Lane & {rates?: LaneRates}} lane */
     update({ rates, ...lane }) {
       const flow = rates ? ` ${bytes(rates.sent)} out, ${bytes(rates.received)} in` : '';
       setText(element, `${lane.lane}${flow}, ${count(lane.lost_packets)} lost`);

@@ -10,6 +10,7 @@
  * @property {string} [back_by]
  * @property {string} [zone]
  * @property {string} [domain]
+ * @property {string[]} [carried_by]
  * @property {boolean} ephemeral
  */
 

@@ -1,7 +1,7 @@
 // @ts-check
 // The plot of a host's CPU and memory, with a mark for each error among its alerts and changes.
 
-import { byId, make, makeSvg, setAttribute, setText } from './dom.js';
+import { byId, elementById, make, makeSvg, setAttribute, setText } from './dom.js';
 import { clock } from './format.js';
 
 /** @typedef {{at: number, cpu: number, memory: number}} Sample in percent */
@@ -41,9 +41,9 @@ export function drawLoad(samples, marked, since, until) {
   const marks = marked.filter(({ at }) => at <= end).map(({ at, words }) => (
     makeSvg('path', { 'data-series': 'mark', d: `M${x(at)} 0V100` }, makeSvg('title', {}, `${clock(at)} ${words}`))
   ));
-  byId('story-plot')?.replaceChildren(makeSvg('path', { d: `M0 0H${WIDTH}M0 50H${WIDTH}M0 100H${WIDTH}` }), ...marks, path('memory'), path('cpu'));
-  byId('story-axis')?.replaceChildren(...[since, (since + end) / 2, end].map((at) => make('span', {}, clock(at))));
+  elementById('story-plot', SVGElement).replaceChildren(makeSvg('path', { d: `M0 0H${WIDTH}M0 50H${WIDTH}M0 100H${WIDTH}` }), ...marks, path('memory'), path('cpu'));
+  byId('story-axis').replaceChildren(...[since, (since + end) / 2, end].map((at) => make('span', {}, clock(at))));
   const words = last ? `last report at ${clock(last.at)}` : 'no report in this period';
   setText(byId('story-reported'), words);
-  setAttribute(byId('story-plot'), 'aria-label', `CPU and memory from 0 to 100 %, ${words}`);
+  setAttribute(elementById('story-plot', SVGElement), 'aria-label', `CPU and memory from 0 to 100 %, ${words}`);
 }

@@ -13,19 +13,19 @@ import { Instances } from './instances.js';
 import { listenToKeys } from './keys.js';
 import { Links } from './links.js';
 import { Members } from './members.js';
-import { Zones } from './zones.js';
 import { Mesh, instanceTotals } from './mesh.js';
-import { getJson, request } from './node.js';
-import { PublishForm } from './publish_form.js';
-import { watchSnapshots } from './snapshots.js';
+import { getJson, messageOf, request } from './node.js';
 import { Processes } from './processes.js';
+import { PublishForm } from './publish_form.js';
 import { Services } from './services.js';
 import { Silences } from './silences.js';
+import { watchSnapshots } from './snapshots.js';
 import { Story } from './story.js';
 import { Streams } from './streams.js';
 import { Subscriptions } from './subscriptions.js';
 import { Tail } from './tail.js';
 import { Topology } from './topology.js';
+import { Zones } from './zones.js';
 
 /** Interval between two redraws. */
 const DRAW_MS = 250;
@@ -148,7 +148,7 @@ async function loadProblems() {
     judgement = await (await request('v1/problems', { signal: AbortSignal.timeout(PROBLEMS_TIMEOUT_MS) })).json();
     judging.error = null;
   } catch (err) {
-    judging.error = err.message;
+    judging.error = messageOf(err);
   }
   judging.isLoading = false;
   invalidate();

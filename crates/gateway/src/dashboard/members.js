@@ -1,6 +1,6 @@
 // The tables of running and of absent members.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, duration, list, rate } from './format.js';
 import { isOverdue, remedy } from './lives.js';
 
@@ -41,14 +41,14 @@ export class Members {
   #absent;
 
   constructor(onChoose) {
-    this.#rows = new Children(byId('members-table').tBodies[0], (item) => createMember(item, onChoose));
-    this.#absent = new Children(byId('absent-table').tBodies[0], (life) => createAbsent(life, onChoose));
+    this.#rows = new Children(bodyOf('members-table'), (item) => createMember(item, onChoose));
+    this.#absent = new Children(bodyOf('absent-table'), (life) => createAbsent(life, onChoose));
   }
 
   /** `hosts` has the tags and the load of each host, `troubled` the names of the members with a problem, and `counted` how many are up. */
   show(mesh, chosen, hosts, troubled, counted) {
     const isCrowded = mesh.list().length > MAX_DRAWN;
-    const members = isCrowded ? mesh.list().toSorted((a, b) => troubled.has(b.name) - troubled.has(a.name)) : mesh.list();
+    const members = isCrowded ? mesh.list().toSorted((a, b) => Number(troubled.has(b.name)) - Number(troubled.has(a.name))) : mesh.list();
     const host = ({ name }) => (Object.hasOwn(hosts, name) ? hosts[name] : undefined);
     this.#rows.show(members.map((node) => ({ mesh, node, host: host(node), isChosen: node.name === chosen })), ({ node }) => `member ${node.name}`);
     this.#absent.show(mesh.absent(), ({ node }) => node);
@@ -74,7 +74,7 @@ function createMember({ node }, onChoose) {
       const shown = isUp && isSilent && node.state === 'alive' ? 'silent' : mesh.parting(node) ?? node.state;
       setAttribute(element, 'data-state', shown);
       setAttribute(element, 'aria-selected', isChosen ? 'true' : 'false');
-      const changed = mesh.parting(node) ? mesh.lives.get(node.name).since : node.sawChange && node.since;
+      const changed = mesh.parting(node) ? mesh.lives.get(node.name)?.since : node.sawChange && node.since;
       const since = changed ? ` since ${clock(changed)}` : '';
       badge.update(shown, STATES[shown] ?? ['?', shown], carriedWords(mesh.lives.get(node.name)?.carried_by) || since);
       setText(button, node.name);
@@ -90,7 +90,7 @@ function createMember({ node }, onChoose) {
       setText(published, isFresh && sum !== null ? rate(sum) : '–');
       setText(cpu, isFresh && node.cpu !== null ? `${(node.cpu * 100).toFixed(1)} %` : '–');
       setText(memory, isFresh && snapshot.process?.resident_bytes ? bytes(snapshot.process.resident_bytes) : '–');
-      const status = snapshot ?? mesh.nodes.get(mesh.viewer)?.knownMembers.get(node.name);
+      const status = snapshot ?? mesh.viewerNode()?.knownMembers.get(node.name);
       setText(version, status?.version ?? '–');
     },
   };

@@ -1,9 +1,20 @@
+// @ts-check
 // Details of one message: its fields, signature, original payload and related messages.
 
 import { chain, searchRelated } from './chain.js';
 import { byId, make, setHidden, setText } from './dom.js';
 import { count, exactClock, plural } from './format.js';
 import { ALL, withoutPrivate } from './instance_names.js';
+import { isDenied, messageOf } from './node.js';
+
+/**
+ * @import {Candidate} from './chain.js'
+ * @typedef {{id: string, instance: string, topic: string, event: string, timestamp: string, originating_node: string,
+ *   reporting_node: string, signed: boolean, correlation_id: string | null, causation_id: string | null, content_type: string,
+ *   schema_version: number, reply_to?: string, headers?: Record<string, string | string[]>, record?: {text: string}}} Fields
+ * @typedef {Fields & {payload?: unknown, payload_base64?: string}} Envelope a message as the node sends it
+ * @typedef {Fields & {payloadText: string, isBase64: boolean}} Message
+ */
 
 /** Longer payloads are cut. Programs can get the whole payload from the node. */
 const MAX_SHOWN = 64 * 1024;
@@ -12,13 +23,17 @@ const MAX_LISTED = 200;
 /** The text before the payload. It cannot occur earlier, because header values are quoted. */
 const BEFORE_PAYLOAD = /"signed":(?:true|false),"payload":/;
 
-/** Keeps the fields of a message and the original text of its payload, with all digits of its numbers. */
+/**
+ * Keeps the fields of a message and the original text of its payload, with all digits of its numbers.
+ * @param {Envelope} data
+ * @param {string} text
+ * @returns {Message}
+ */
 export function readMessage(data, text) {
   const { payload, payload_base64: base64, ...message } = data;
   const place = BEFORE_PAYLOAD.exec(text);
-  message.payloadText = base64 !== undefined ? base64 : typeof payload === 'string' && !isJson(data) ? payload : place ? text.slice(place.index + place[0].length, -1) : '';
-  message.isBase64 = base64 !== undefined;
-  return message;
+  const payloadText = base64 ?? (typeof payload === 'string' && !isJson(data) ? payload : place ? text.slice(place.index + place[0].length, -1) : '');
+  return { ...message, payloadText, isBase64: base64 !== undefined };
 }
 
 export class MessageDetail {
@@ -26,10 +41,15 @@ export class MessageDetail {
   #kept;
   #onChoose;
   #onClose;
+  /** @type {Message | null} */
   #message = null;
+  /** @type {Candidate[]} */
   #searchResults = [];
 
-  /** `kept()` returns the messages that the page has. */
+  /**
+   * `kept()` returns the messages that the page has.
+   * @param {{kept: () => Message[], onChoose: (message: Message) => void, onClose: () => void}} tail
+   */
   constructor({ kept, onChoose, onClose }) {
     this.#kept = kept;
     this.#onChoose = onChoose;
@@ -40,10 +60,11 @@ export class MessageDetail {
     return this.#message !== null;
   }
 
+  /** @param {Message} message */
   open(message) {
     if (this.#message !== message && !this.#searchResults.some((one) => one.id === message.id)) this.#searchResults = [];
     this.#message = message;
-    this.#render('');
+    this.#render(message, '');
   }
 
   close() {
@@ -55,8 +76,11 @@ export class MessageDetail {
     this.#onClose();
   }
 
-  #render(words) {
-    const message = this.#message;
+  /**
+   * @param {Message} message
+   * @param {string} words
+   */
+  #render(message, words) {
     const close = make('button', { type: 'button', title: 'Close (Esc)' }, 'Close');
     close.addEventListener('click', () => this.close());
     const tags = make('dl', { class: 'tags' });
@@ -67,15 +91,18 @@ export class MessageDetail {
       tags,
       make('h4', {}, message.isBase64 ? 'Payload in base64' : 'Payload'),
       make('pre', { tabindex: 0, 'aria-label': 'Payload' }, payloadOf(message)),
-      ...this.#chain(words),
+      ...this.#chain(message, words),
     );
     setHidden(this.#panel, false);
     // The focused element was replaced.
     if (hasFocus) this.#panel.focus({ preventScroll: true });
   }
 
-  #chain(words) {
-    const message = this.#message;
+  /**
+   * @param {Message} message
+   * @param {string} words
+   */
+  #chain(message, words) {
     const title = make('h4', {}, 'Related messages');
     const all = chain(message, this.#all());
     if (!message.correlation_id && !message.causation_id && all.length < 2) {
@@ -90,12 +117,16 @@ export class MessageDetail {
     const more = make('button', { type: 'button' }, 'Search the messages retained by the nodes');
     const unlisted = all.length > rows.length ? ` ${count(all.length - rows.length)} more are not listed.` : '';
     const note = make('p', { class: 'muted', role: 'status' }, `${words || `${plural(all.length, 'message')} among those received by this page.`}${unlisted}`);
-    more.addEventListener('click', () => this.#search(more, note));
+    more.addEventListener('click', () => this.#search(message, more, note));
     return [title, make('ol', { class: 'chain' }, ...rows), note, more];
   }
 
-  async #search(button, note) {
-    const message = this.#message;
+  /**
+   * @param {Message} message
+   * @param {HTMLButtonElement} button
+   * @param {HTMLElement} note
+   */
+  async #search(message, button, note) {
     // Disabling a button removes the focus from it.
     if (button === document.activeElement) this.#panel.focus({ preventScroll: true });
     button.disabled = true;
@@ -106,10 +137,10 @@ export class MessageDetail {
       this.#searchResults = found;
       const size = chain(message, this.#all()).length;
       const without = leftOut > 0 ? ` ${plural(leftOut, 'more is', 'more are')} related, but did not fit into the page’s memory.` : '';
-      this.#render(`${plural(size, 'message')} found among the latest ${count(seen)} retained by the nodes.${without}`);
+      this.#render(message, `${plural(size, 'message')} found among the latest ${count(seen)} retained by the nodes.${without}`);
     } catch (err) {
       button.disabled = false;
-      setText(note, `The search failed: ${err.message}`);
+      setText(note, `The search failed: ${messageOf(err)}`);
     }
   }
 
@@ -119,21 +150,34 @@ export class MessageDetail {
   }
 }
 
-/** Cuts a list to the maximum length, around the given index. */
+/**
+ * Cuts a list to the maximum length, around the given index.
+ * @template Item
+ * @param {Item[]} all
+ * @param {number} place
+ */
 function around(all, place) {
   const first = Math.max(0, Math.min(place - MAX_LISTED / 2, all.length - MAX_LISTED));
   return all.slice(first, first + MAX_LISTED);
 }
 
+/**
+ * @param {Message} message
+ * @param {Candidate[]} known
+ */
 async function searchWhereAllowed(message, known) {
   try {
     return await searchRelated(message, known, ALL, readMessage);
   } catch (err) {
-    if (err.reason !== 'denied') throw err;
+    if (!isDenied(err)) throw err;
     return searchRelated(message, known, withoutPrivate(ALL), readMessage);
   }
 }
 
+/**
+ * @param {Message} message
+ * @returns {Generator<[string, string, import('./dom.js').Attributes]>}
+ */
 function* tagsOf(message) {
   yield ['Topic', `${message.instance}/${message.topic}`, { class: 'code' }];
   yield ['Event', message.event, { class: 'code' }];
@@ -148,10 +192,12 @@ function* tagsOf(message) {
   for (const [name, value] of Object.entries(message.headers ?? {})) yield [`Header ${name}`, [value].flat().join(', '), { class: 'code' }];
 }
 
+/** @param {Fields} message */
 function isJson({ content_type: type }) {
   return /^application\/(?:.*\+)?json\b/.test(type);
 }
 
+/** @param {Message} message */
 function payloadOf(message) {
   const text = message.payloadText;
   if (text === '') return '(empty)';
@@ -159,7 +205,10 @@ function payloadOf(message) {
   return text.length > MAX_SHOWN ? `${shown}\n… ${count(text.length - MAX_SHOWN)} more characters` : shown;
 }
 
-/** Indents JSON without parsing it, because parsing would change large numbers. */
+/**
+ * Indents JSON without parsing it, because parsing would change large numbers.
+ * @param {string} json
+ */
 function indent(json) {
   let out = '';
   let depth = 0;

@@ -43,6 +43,8 @@ export class Refused extends Error {
 /**
  * Returns the response to a request, or throws `Refused`. If the node requires authentication, the user is asked for a
  * token first; with `asksIfDenied` also if the current token lacks the permission.
+ * @param {string} path
+ * @param {RequestInit & {asksIfDenied?: boolean}} options
  */
 export async function request(path, { asksIfDenied = false, ...options } = {}) {
   await hasCredentials;
@@ -63,6 +65,12 @@ export async function request(path, { asksIfDenied = false, ...options } = {}) {
     if (isDenied && !isGiven) throw refused;
   }
 }
+
+/** @param {unknown} err */
+export const messageOf = (err) => (err instanceof Error ? err.message : String(err));
+
+/** @param {unknown} err */
+export const isDenied = (err) => err instanceof Error && 'reason' in err && err.reason === 'denied';
 
 export async function getJson(path) {
   return (await request(path)).json();

@@ -2,8 +2,8 @@
 // Asks the mesh for the past of a host, and notes what is missing in the answers.
 
 import { EventStream } from './event_stream.js';
-import { CAUSES } from './gaps.js';
 import { clock, list } from './format.js';
+import { CAUSES } from './gaps.js';
 import { alertReader, hasText, healthReader, lifeReader, readLog } from './timeline.js';
 
 /**
@@ -101,12 +101,12 @@ export class Past {
       };
       this.#stream = new EventStream(`v1/subscribe?${query.toString().replaceAll('+', '%20')}`, {
         silenceMs: SILENCE_MS,
-        onState: (/** @type {string} */ state, /** @type {string} */ words) => {
+        onState: (state, words) => {
           if (state === 'open') return;
           this.#lacks(part, `Not loaded: ${words || 'the node did not answer to the end'}`);
           end();
         },
-        onEvent: (/** @type {string} */ name, /** @type {any} */ data) => {
+        onEvent: (name, data) => {
           if (name === 'message') {
             [seen, oldest] = [seen + 1, Math.min(oldest, Date.parse(data.record?.time ?? data.timestamp))];
             lines.push(...part.read(data));
@@ -139,7 +139,7 @@ export class Past {
 
 /**
  * What an event of a replay says is missing.
- * @param {{gap?: {node: string, cause: keyof CAUSES}, epoch_ended?: {node: string, tail_unknown: boolean}, live?: {incomplete: string[]}}} event
+ * @param {{gap?: {node: string, cause: string}, epoch_ended?: {node: string, tail_unknown: boolean}, live?: {incomplete: string[]}}} event
  */
 function lackOf({ gap, epoch_ended: ended, live }) {
   if (gap) return `Messages of ${gap.node} are missing: ${CAUSES[gap.cause] ?? gap.cause}`;

@@ -1,8 +1,9 @@
+// @ts-check
 // Processes: their state, their runs as trees with times, and buttons to continue those that are stuck.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, inputById, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, count, duration, plural } from './format.js';
-import { getJson, postJson } from './node.js';
+import { getJson, messageOf, postJson } from './node.js';
 
 /**
  * A process as the node lists it. It has a `problem` in place of its figures if its home does not answer.
@@ -38,7 +39,9 @@ export class Processes {
   #listed = null;
   /** @type {Element | null} */
   #opener = null;
-  #rows = new Children(byId('processes-table').tBodies[0], ({ process }) => createProcess(() => this.#open(process)));
+  /** @type {Children<Process>} */
+  #rows = new Children(bodyOf('processes-table'), ({ process }) => createProcess(() => this.#open(process)));
+  /** @type {Children<Run>} */
   #runs = new Children(byId('runs-list'), ({ run }) => createRun((how) => this.#continue(run, how)));
   #invalidate;
 
@@ -48,11 +51,11 @@ export class Processes {
     byId('runs-close').addEventListener('click', () => {
       this.#listed = null;
       setHidden(byId('runs'), true);
-      this.#opener?.focus();
+      if (this.#opener instanceof HTMLElement) this.#opener.focus();
     });
     byId('runs-form').addEventListener('submit', (event) => {
       event.preventDefault();
-      this.#listed = { process: this.#listed.process, search: byId('runs-search').value.trim() };
+      this.#listed &&= { process: this.#listed.process, search: inputById('runs-search').value.trim() };
       this.#loadRuns();
     });
   }
@@ -64,7 +67,7 @@ export class Processes {
       this.known = await getJson('v1/processes');
       this.#error = null;
     } catch (err) {
-      this.#error = err.message;
+      this.#error = messageOf(err);
     }
     this.#invalidate();
     await this.#loadRuns();
@@ -86,7 +89,7 @@ export class Processes {
   #open(process) {
     this.#listed = { process, search: '' };
     this.#opener = document.activeElement;
-    byId('runs-search').value = '';
+    inputById('runs-search').value = '';
     this.#runs.show([], String);
     setText(byId('runs-title'), `Runs of ${process}`);
     setText(byId('runs-note'), 'Loading…');
@@ -110,7 +113,7 @@ export class Processes {
         words = runs.length === 0 ? 'All runs have ended.' : 'The oldest runs that have not ended, stuck ones first.';
       }
     } catch (err) {
-      words = err.message;
+      words = messageOf(err);
     }
     if (this.#listed !== listed) return;
     const list = byId('runs-list');
@@ -126,6 +129,7 @@ export class Processes {
    * @param {string} how
    */
   async #continue(run, how) {
+    if (this.#listed === null) return;
     await postJson(`${runsOf(this.#listed.process)}/${run}/continue?exact`, { with: how });
     await this.#loadRuns();
     this.load();
@@ -150,7 +154,7 @@ function createProcess(onRuns) {
       setText(name, process.process);
       setText(start, `${process.start} in ${process.stream}`);
       setText(steps, process.steps.map((step) => step.name).join(' → '));
-      for (const [cell, number] of [[running, process.running], [stuck, process.stuck], [done, process.done], [undone, process.undone]]) {
+      for (const [cell, number] of new Map([[running, process.running], [stuck, process.stuck], [done, process.done], [undone, process.undone]])) {
         setText(cell, number === undefined ? '–' : count(number));
       }
       setText(problem, process.problem ?? '–');
@@ -166,7 +170,7 @@ function createRun(onContinue) {
     const button = make('button', { type: 'button', title: hint }, text);
     button.addEventListener('click', async () => {
       if (how !== 'retry' && !confirm(`${hint}? ${title.textContent}`)) return;
-      const words = await onContinue(how).then(() => '', (err) => err.message);
+      const words = await onContinue(how).then(() => '', (err) => messageOf(err));
       setText(error, words);
       setHidden(error, words === '');
     });

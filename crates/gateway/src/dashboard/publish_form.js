@@ -1,11 +1,12 @@
+// @ts-check
 // The form that publishes a test message. It offers the instances in which the visitor may publish, and is hidden if there
 // are none.
 
-import { byId, make, setAttribute, setHidden, setText } from './dom.js';
-import { getJson, request } from './node.js';
+import { byId, elementById, inputById, make, selectById, setAttribute, setHidden, setText } from './dom.js';
+import { getJson, messageOf, request } from './node.js';
 
 export class PublishForm {
-  #instance = byId('publish-instance');
+  #instance = selectById('publish-instance');
 
   constructor() {
     byId('publish-form').addEventListener('submit', (event) => {
@@ -16,6 +17,7 @@ export class PublishForm {
 
   /** Asks the node where the visitor may publish. */
   async load() {
+    /** @type {string[]} */
     let instances;
     try {
       ({ instances } = await getJson('v1/publish'));
@@ -32,9 +34,9 @@ export class PublishForm {
   }
 
   async #publish() {
-    const text = byId('publish-payload').value;
+    const text = elementById('publish-payload', HTMLTextAreaElement).value;
     const type = isJson(text) ? 'application/json' : 'text/plain';
-    const message = { instance: this.#instance.value, topic: byId('publish-topic').value.trim(), text, content_type: type };
+    const message = { instance: this.#instance.value, topic: inputById('publish-topic').value.trim(), text, content_type: type };
     show('Publishing…');
     try {
       // As a line, and not with the topic in the path, which a proxy may change.
@@ -45,17 +47,21 @@ export class PublishForm {
       if (error) throw new Error(error);
       show(`Published as ${type}: ${id}`);
     } catch (err) {
-      show(`Not published: ${err.message}`, 'error');
+      show(`Not published: ${messageOf(err)}`, 'error');
     }
   }
 }
 
+/** @param {string} words */
 function show(words, kind = 'muted') {
   setText(byId('publish-answer'), words);
   setAttribute(byId('publish-answer'), 'class', kind);
 }
 
-/** Only an object or a list counts, as for other messages without a type. */
+/**
+ * Only an object or a list counts, as for other messages without a type.
+ * @param {string} text
+ */
 function isJson(text) {
   try {
     return /^\s*[{[]/.test(text) && JSON.parse(text) !== null;

@@ -1,3 +1,4 @@
+// @ts-check
 // The last five minutes of a metric, one value per second, in a fixed amount of memory.
 
 /** Number of values, one per second. */
@@ -7,8 +8,13 @@ const MAX_FILLED = 4;
 
 export class Series {
   #values = new Float64Array(LENGTH).fill(NaN);
+  /** @type {number | null} */
   #last = null;
 
+  /**
+   * @param {number} second
+   * @param {number} value
+   */
   put(second, value) {
     if (this.#last !== null && second < this.#last) return;
     const missing = this.#last === null ? 0 : Math.min(second - this.#last - 1, LENGTH);
@@ -19,7 +25,11 @@ export class Series {
     this.#last = second;
   }
 
-  /** Adds the values up to the second `last` to `sums`. Seconds without a value in either stay unknown. */
+  /**
+   * Adds the values up to the second `last` to `sums`. Seconds without a value in either stay unknown.
+   * @param {Float64Array} sums
+   * @param {number} last
+   */
   addTo(sums, last) {
     if (this.#last === null) return;
     const first = last - LENGTH + 1;
@@ -33,7 +43,11 @@ export class Series {
   }
 }
 
-/** Adds up several series, second by second, up to `last`. */
+/**
+ * Adds up several series, second by second, up to `last`.
+ * @param {Series[]} series
+ * @param {number} last
+ */
 export function sums(series, last, into = new Float64Array(LENGTH)) {
   into.fill(NaN);
   for (const one of series) one.addTo(into, last);

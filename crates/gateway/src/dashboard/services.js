@@ -1,10 +1,10 @@
 // @ts-check
 // The services of the mesh: a row for each, which opens to its hosts. Also asks for the tags and the load of the hosts.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, count, list, plural } from './format.js';
 import { createBadge, tagsText } from './members.js';
-import { getJson } from './node.js';
+import { getJson, messageOf } from './node.js';
 
 /**
  * @typedef {'healthy' | 'unknown' | 'degraded' | 'silent' | 'unhealthy'} Status
@@ -22,9 +22,6 @@ const LOOKS = { healthy: ['healthy', '●'], unknown: ['unknown', '?'], degraded
 const RANKS = Object.keys(LOOKS);
 /** @type {Status[]} */
 const COUNTED = ['healthy', 'degraded', 'unhealthy', 'silent', 'unknown'];
-
-/** @param {string} table */
-const bodyOf = (table) => document.querySelector(`#${table} tbody`);
 
 export class Services {
   /**
@@ -45,7 +42,8 @@ export class Services {
   #error = null;
   #isJoining = false;
   #isLoading = false;
-  #rows = new Children(bodyOf('services-table'), (/** @type {Service} */ { service }) => createService(() => this.#open(service)));
+  /** @type {Children<Service & {isOpen: boolean}>} */
+  #rows = new Children(bodyOf('services-table'), ({ service }) => createService(() => this.#open(service)));
   #hostRows = new Children(bodyOf('service-hosts-table'), createHost);
   #invalidate;
 
@@ -62,7 +60,7 @@ export class Services {
       this.known = services.sort((/** @type {Service} */ a, /** @type {Service} */ b) => RANKS.indexOf(b.status) - RANKS.indexOf(a.status));
       [this.hosts, this.#missing, this.#isJoining, this.#error] = [hosts, missing, joining, null];
     } catch (err) {
-      this.#error = err instanceof Error ? err.message : String(err);
+      this.#error = messageOf(err);
     }
     this.#isLoading = false;
     this.#invalidate();
@@ -93,8 +91,8 @@ export class Services {
   /** @returns {boolean} whether there are services */
   show() {
     const opened = this.#opened;
-    this.#rows.show(this.known.map((service) => ({ ...service, isOpen: service.service === opened?.name })), (/** @type {Service} */ { service }) => service);
-    this.#hostRows.show(opened?.hosts ?? [], (/** @type {Host} */ host) => `${host.reporting_node} ${host.node}`);
+    this.#rows.show(this.known.map((service) => ({ ...service, isOpen: service.service === opened?.name })), ({ service }) => service);
+    this.#hostRows.show(opened?.hosts ?? [], (host) => `${host.reporting_node} ${host.node}`);
     setHidden(byId('services-table'), this.known.length === 0);
     setHidden(byId('service-hosts'), opened === null);
     setText(byId('service-hosts-title'), `Hosts of ${opened?.name ?? ''}`);

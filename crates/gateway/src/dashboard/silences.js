@@ -1,10 +1,10 @@
 // @ts-check
 // Silences: their list, the buttons that end them, and the form that makes one.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, plural } from './format.js';
 import { createBadge } from './members.js';
-import { getJson, postJson, request } from './node.js';
+import { getJson, messageOf, postJson, request } from './node.js';
 
 /**
  * @typedef {Record<string, string[]>} Selector
@@ -19,7 +19,7 @@ export class Silences {
   #known = [];
   /** @type {string | null} */
   #error = null;
-  #rows = new Children(byId('silences-table')?.querySelector('tbody'), () => createSilence((id) => this.#end(id)));
+  #rows = new Children(bodyOf('silences-table'), () => createSilence((id) => this.#end(id)));
   #invalidate;
   #onChange;
 
@@ -30,7 +30,7 @@ export class Silences {
   constructor(invalidate, onChange) {
     this.#invalidate = invalidate;
     this.#onChange = onChange;
-    byId('silence-form')?.addEventListener('submit', (event) => {
+    byId('silence-form').addEventListener('submit', (event) => {
       event.preventDefault();
       this.#change('Silenced', () => postJson('v1/silences', wanted()));
     });
@@ -49,7 +49,7 @@ export class Silences {
   /** Returns whether any are listed. */
   show() {
     const { length } = this.#known;
-    this.#rows.show(this.#known, (/** @type {Silence} */ { id }) => id);
+    this.#rows.show(this.#known, ({ id }) => id);
     setHidden(byId('silences-table'), length === 0);
     const words = length === 0 ? 'No silences.' : `${plural(length, 'silence')}. Silenced alerts call nobody, and do not escalate.`;
     setText(byId('silences-note'), this.#error === null ? words : `Cannot load silences: ${this.#error}`);
@@ -77,9 +77,6 @@ export class Silences {
     this.#onChange();
   }
 }
-
-/** @param {unknown} err */
-const messageOf = (err) => (err instanceof Error ? err.message : String(err));
 
 /** The request for the silence in the form. A key may have commas. */
 function wanted() {
@@ -117,7 +114,7 @@ function createSilence(end) {
   const button = make('button', { type: 'button', title: 'What still fails pages then' }, 'End');
   cells[0].append(badge.element);
   cells[7].append(button);
-  button.addEventListener('click', () => end(element.getAttribute('data-silence')));
+  button.addEventListener('click', () => end(element.dataset.silence ?? ''));
   return {
     element,
     /** @param {Silence} silence */

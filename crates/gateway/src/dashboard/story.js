@@ -1,7 +1,7 @@
 // @ts-check
 // The story of a host: its state, a plot of its load, and one timeline. The address of the page holds the whole selection.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, duration, exactClock, list, plural } from './format.js';
 import { drawLoad } from './load_plot.js';
 import { SEVERITIES, createBadge } from './members.js';
@@ -91,8 +91,8 @@ export class Story {
     this.#alerts = alerts;
     this.#onHost = onHost;
     addEventListener('hashchange', () => this.#follow());
-    byId('story-close')?.addEventListener('click', () => this.#go(''));
-    byId('story-form')?.addEventListener('submit', (event) => {
+    byId('story-close').addEventListener('click', () => this.#go(''));
+    byId('story-form').addEventListener('submit', (event) => {
       event.preventDefault();
       const [host, since, until, text, severity] = ['host', 'since', 'until', 'text', 'severity'].map((name) => field(name).value.trim());
       const hours = Number(event.submitter?.dataset.hours);
@@ -126,9 +126,9 @@ export class Story {
     const isChosen = (/** @type {Alert} */ alert) => alert.alert_id === this.#alert;
     const alerts = this.#alertsOf(host).filter((alert) => alert.state !== 'cleared' || isChosen(alert));
     const shown = alerts.filter((alert, index) => index < MAX_ALERTS || isChosen(alert));
-    this.#alertRows.show(shown.map((alert) => ({ ...alert, host })), (/** @type {Alert} */ alert) => alert.alert_id);
+    this.#alertRows.show(shown.map((alert) => ({ ...alert, host })), (alert) => alert.alert_id);
     setText(byId('story-more'), alerts.length > shown.length ? `and ${plural(alerts.length - shown.length, 'more alert')}` : '');
-    this.#hostNames.show([...this.#mesh.lives.keys()], (/** @type {string} */ name) => name);
+    this.#hostNames.show([...this.#mesh.lives.keys()], (name) => name);
   }
 
   /** @param {string} host */
@@ -165,8 +165,8 @@ export class Story {
     setText(byId('story-title'), `Story of ${host}`);
     setAttribute(byId('story-link'), 'href', linkTo({ ...past.question, alert }));
     this.#draw(past);
-    byId('story')?.scrollIntoView();
-    if (!byId('story')?.contains(document.activeElement)) byId('story')?.focus({ preventScroll: true });
+    byId('story').scrollIntoView();
+    if (!byId('story').contains(document.activeElement)) byId('story').focus({ preventScroll: true });
     if (past.question.since >= end) {
       setText(byId('story-note'), 'The period is empty: “From” must be before “Until”.');
       return;
@@ -180,7 +180,7 @@ export class Story {
     const { lines, cutAt, question } = past;
     drawLoad(past.samples, lines.filter(({ kind, level }) => kind !== 'log' && ['error', 'critical'].includes(level)), question.since, question.until);
     const rows = lines.map((line) => createLine(line, line.alert === this.#alert));
-    document.querySelector('#story-table tbody')?.replaceChildren(...rows);
+    bodyOf('story-table').replaceChildren(...rows);
     setText(byId('story-note'), past.isLoading ? 'Loading…' : `${plural(lines.length, 'line')} up to ${clock(question.until)}, newest first.`);
     setText(byId('story-missing'), past.missing().join(' '));
     setHidden(byId('story-earlier'), cutAt === null);

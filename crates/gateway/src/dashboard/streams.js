@@ -1,9 +1,10 @@
+// @ts-check
 // Streams and buckets: where they are kept, what they have, and what is wrong with them.
 
-import { Children, byId, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { sentence } from './findings.js';
 import { bytes, count, list, plural } from './format.js';
-import { getJson } from './node.js';
+import { getJson, messageOf } from './node.js';
 
 /**
  * A stream as the node lists it. It has a `problem` in place of its figures if its home does not answer.
@@ -23,7 +24,7 @@ export class Streams {
   #error = null;
   /** The node waits some seconds for a home that is away. */
   #isLoading = false;
-  #rows = new Children(byId('streams-table').tBodies[0], createStream);
+  #rows = new Children(bodyOf('streams-table'), createStream);
   #invalidate;
 
   /** @param {() => void} invalidate */
@@ -38,7 +39,7 @@ export class Streams {
       this.known = await getJson('v1/streams');
       this.#error = null;
     } catch (err) {
-      this.#error = err.message;
+      this.#error = messageOf(err);
     }
     this.#isLoading = false;
     this.#invalidate();
@@ -79,16 +80,15 @@ function createStream() {
     element,
     /** @param {Stream} stream */
     update(stream) {
-      const isKnown = stream.problem === undefined;
       setAttribute(element, 'data-stream', stream.stream);
       setText(name, stream.bucket ?? stream.stream);
       setText(topics, stream.bucket === undefined ? `${stream.instance}: ${list(stream.patterns)}` : 'key-value bucket');
       setText(home, stream.home);
       setText(copies, copiesOf(stream));
       setAttribute(copies, 'title', `Failover is ${stream.failover?.words ?? 'off'}`);
-      setText(messages, isKnown ? count(stream.messages) : '–');
-      setText(size, bytes(stream.bytes));
-      setText(last, isKnown ? count(stream.last) : '–');
+      setText(messages, stream.messages === undefined ? '–' : count(stream.messages));
+      setText(size, bytes(stream.bytes ?? NaN));
+      setText(last, stream.last === undefined ? '–' : count(stream.last));
       setText(problem, problemOf(stream) ?? '–');
     },
   };

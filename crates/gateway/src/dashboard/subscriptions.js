@@ -1,16 +1,27 @@
+// @ts-check
 // The subscriptions of this node with their buffers, those of its peers, and the health of the subscriptions of stores
 // with their breakers.
 
-import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural } from './format.js';
 import { createBadge } from './members.js';
-import { getJson } from './node.js';
+import { getJson, messageOf } from './node.js';
+
+/**
+ * @typedef {{node: string, instance: string, patterns: string[], queue_messages: number | null, queue_bytes: number | null,
+ *   own?: boolean}} Subscriber
+ * @typedef {{subscription_name: string, current_status: string, emission?: string, last_event: string, last_seen: string,
+ *   error_count: number, last_error: string | null}} Health
+ * @typedef {{service: string, state: string, guards?: {store: string, subscription: string},
+ *   statistics: {trips: number, refused: number}}} Breaker
+ */
 
 /** Any more are only counted. */
 const MAX_LISTED = 200;
 /** Maximum number of stores whose subscriptions are loaded. */
 const MAX_STORES = 50;
 
+/** @type {Record<string, [string, string]>} */
 const STATES = {
   healthy: ['●', 'healthy'],
   registering: ['○', 'registering'],
@@ -18,19 +29,28 @@ const STATES = {
   failed: ['✕', 'failed'],
   unknown: ['?', 'unknown'],
 };
+/** @type {Record<string, [string, string]>} */
 const BREAKERS = { closed: ['●', 'closed'], half_open: ['▲', 'half open'], open: ['✕', 'open'] };
 
 export class Subscriptions {
+  /** @type {Breaker[]} */
   breakers = [];
+  /** @type {Subscriber[]} */
   #subscribers = [];
+  /** @type {{store: string, record: Health}[]} */
   #health = [];
+  /** @type {string | null} */
   #error = null;
   #invalidate;
   #ofTail;
-  #rows = new Children(byId('subscribers-table').tBodies[0], createSubscriber);
-  #healthRows = new Children(byId('health-table').tBodies[0], createHealth);
+  #rows = new Children(bodyOf('subscribers-table'), createSubscriber);
+  #healthRows = new Children(bodyOf('health-table'), createHealth);
 
-  /** `ofTail()` returns the subscriptions of the tail of this page, `[[instance, pattern]]`. */
+  /**
+   * `ofTail()` returns the subscriptions of the tail of this page, `[[instance, pattern]]`.
+   * @param {() => void} invalidate
+   * @param {() => [string, string][]} ofTail
+   */
   constructor(invalidate, ofTail) {
     this.#invalidate = invalidate;
     this.#ofTail = ofTail;
@@ -49,11 +69,12 @@ export class Subscriptions {
       this.#subscribers = withoutPage(subscribers, this.#ofTail()).sort((a, b) => (b.queue_messages ?? -1) - (a.queue_messages ?? -1));
       this.#error = null;
     } catch (err) {
-      this.#error = err.message;
+      this.#error = messageOf(err);
     }
     this.#invalidate();
   }
 
+  /** @param {string | null} viewer */
   show(viewer) {
     const rows = this.#subscribers.slice(0, MAX_LISTED);
     // Several subscriptions of a node may have identical rows, so they are numbered.
@@ -66,6 +87,7 @@ export class Subscriptions {
     }));
     this.#rows.show(rows, (row) => keys.get(row));
     const guarded = this.#health.map(({ store, record }) => {
+      /** @param {Breaker} breaker */
       const guards = ({ guards }) => guards?.store === store && guards?.subscription === record.subscription_name;
       return { key: `${store} ${record.subscription_name}`, name: `${record.subscription_name} of ${store}`, record, breaker: this.breakers.find(guards) ?? null };
     });
@@ -81,21 +103,27 @@ export class Subscriptions {
   }
 }
 
-/** Whether a subscription is on this node. Peers announce only their patterns. */
+/**
+ * Whether a subscription is on this node. Peers announce only their patterns.
+ * @param {Subscriber} row
+ */
 const isHere = (row) => row.queue_messages !== null;
 
 /**
  * Leaves out the subscriptions of the node itself, through which this page gets the state of the nodes, and those of
  * the tail. Of several like that of the tail, the one that is least behind is left out, so that no slow program is
  * missing.
+ * @param {Subscriber[]} subscribers
+ * @param {[string, string][]} ofTail
  */
 function withoutPage(subscribers, ofTail) {
+  /** @param {Subscriber} row */
   const isOfMesh = (row) => row.patterns.every((pattern) => pattern.startsWith('$bw:'));
   const left = new Set(subscribers.filter((row) => !(isHere(row) ? row.own : isOfMesh(row))));
   for (const [instance, pattern] of ofTail) {
     // The node may have added other names of the topics.
     const alike = [...left].filter((row) => isHere(row) && row.instance === instance && row.patterns.includes(pattern));
-    alike.sort((a, b) => a.patterns.length - b.patterns.length || a.queue_messages - b.queue_messages);
+    alike.sort((a, b) => a.patterns.length - b.patterns.length || (a.queue_messages ?? 0) - (b.queue_messages ?? 0));
     left.delete(alike[0]);
   }
   return [...left];
@@ -106,6 +134,7 @@ function createSubscriber() {
   const [node, instance, patterns, messages, size] = cells;
   return {
     element,
+    /** @param {Subscriber} row */
     update(row) {
       setText(node, row.node);
       setText(instance, row.instance);
@@ -126,6 +155,7 @@ function createHealth() {
   guard.append(breakerBadge.element, trips);
   return {
     element,
+    /** @param {{key: string, name: string, record: Health | null, breaker: Breaker | null}} row */
     update({ name: text, record, breaker }) {
       setText(name, text);
       setHidden(badge.element, record === null);

@@ -1,10 +1,17 @@
+// @ts-check
 // The live tail: incoming messages, newest first. Keeps a limited number and draws only visible rows.
 
-import { Children, byId, make, setAttribute, setHidden, setText } from './dom.js';
+import { Children, byId, inputById, make, selectById, setAttribute, setHidden, setText } from './dom.js';
 import { EventStream } from './event_stream.js';
 import { count, exactClock, rate } from './format.js';
 import { ALL, PRIVATE, SIGNALS, withoutPrivate } from './instance_names.js';
 import { MessageDetail, readMessage } from './message.js';
+
+/**
+ * @import {Message} from './message.js'
+ * @typedef {Message & {number: number, characters: number}} Kept
+ * @typedef {{live: number, nodes: number, known?: number, cut_off?: boolean, warning?: string}} Subscribed
+ */
 
 /** Maximum number of messages, and of their characters; the oldest are dropped. */
 const MAX_KEPT = 500;
@@ -26,23 +33,32 @@ export class Tail {
   #invalidate;
   #redraw;
   #gaps;
+  /** @type {EventStream | null} */
   #stream = null;
-  /** Instance and pattern of each subscription of the stream. */
+  /**
+   * Instance and pattern of each subscription of the stream.
+   * @type {[string, string][]}
+   */
   #patterns = [];
+  /** @type {Kept[]} */
   #kept = [];
   #characters = 0;
   #number = 0;
+  /** @type {Kept[] | null} */
   #frozen = null;
+  /** @type {number | null} */
   #chosen = null;
+  /** @type {Subscribed | null} */
   #live = null;
+  /** @type {import('./event_stream.js').State} */
   #state = 'lost';
   #counted = { since: performance.now(), number: 0, perSecond: 0 };
   #list = byId('tail-rows');
   #spacer = byId('tail-spacer');
-  #origin = byId('tail-origin');
+  #origin = selectById('tail-origin');
   #rows;
   #detail;
-  #hiding = null;
+  #hiding = 0;
   #isWithoutPrivate = false;
   #frame = 0;
   /** Scroll position, height of the list and of a row. Cached, since reading them while drawing would force a layout. */
@@ -52,6 +68,7 @@ export class Tail {
   /** Number of rows inserted above the visible ones. */
   #pushed = 0;
 
+  /** @param {{invalidate: () => void, redraw: () => void, gaps: import('./gaps.js').Gaps}} page */
   constructor({ invalidate, redraw, gaps }) {
     this.#invalidate = invalidate;
     this.#redraw = redraw;
@@ -71,12 +88,12 @@ export class Tail {
   }
 
   #prepareTools() {
-    const instance = byId('tail-instance');
+    const instance = selectById('tail-instance');
     instance.append(make('option', { value: 'usual' }, 'events and quiet instances'), make('option', { value: 'signals' }, 'quiet instances'), make('option', { value: 'all' }, 'all instances'), ...ALL.map((name) => make('option', { value: name }, name)));
     setAttribute(instance, 'title', `Quiet instances: ${SIGNALS.join(', ')}. All nodes send the selected messages to this node.`);
     this.#origin.append(make('option', { value: '' }, 'any node'));
     instance.addEventListener('change', () => this.restart());
-    byId('tail-pattern').addEventListener('change', () => this.restart());
+    inputById('tail-pattern').addEventListener('change', () => this.restart());
     byId('tail-form').addEventListener('submit', (event) => event.preventDefault());
     this.#origin.addEventListener('change', () => this.#redraw());
     byId('tail-pause').addEventListener('click', () => this.togglePause());
@@ -92,7 +109,7 @@ export class Tail {
 
   /** The subscriptions that the node has for the tail: `[[instance, pattern]]`. */
   get subscriptions() {
-    return this.#stream.isClosed || this.#state === 'refused' ? [] : this.#patterns;
+    return !this.#stream || this.#stream.isClosed || this.#state === 'refused' ? [] : this.#patterns;
   }
 
   /** Clears the list and subscribes to the current selection. */
@@ -103,11 +120,12 @@ export class Tail {
     this.#listen();
   }
 
+  /** @param {string | null} lastEventId */
   #listen(lastEventId = null) {
-    const chosen = byId('tail-instance').value;
+    const chosen = selectById('tail-instance').value;
     const group = { all: ALL, signals: SIGNALS, usual: ['events', ...SIGNALS] }[chosen];
     const instances = group && this.#isWithoutPrivate ? withoutPrivate(group) : (group ?? [chosen]);
-    const pattern = byId('tail-pattern').value.trim() || '*';
+    const pattern = inputById('tail-pattern').value.trim() || '*';
     const query = instances.map((instance) => `pattern=${encodeURIComponent(`${instance}/${pattern}`)}`).join('&');
     this.#patterns = instances.map((instance) => [instance, pattern]);
     const showsSnapshots = pattern.startsWith('$');
@@ -124,7 +142,7 @@ export class Tail {
           return;
         }
         if (chosen === 'usual' && reason === 'denied') {
-          byId('tail-instance').value = 'signals';
+          selectById('tail-instance').value = 'signals';
           this.restart();
           return;
         }
@@ -145,6 +163,7 @@ export class Tail {
     this.#stream = stream;
   }
 
+  /** @param {Subscribed} report */
   #onSubscribed(report) {
     this.#live = report;
     if (!report.warning) return;
@@ -152,15 +171,17 @@ export class Tail {
     setHidden(byId('tail-error'), false);
   }
 
+  /**
+   * @param {Message} message
+   * @param {number} characters
+   */
   #keep(message, characters) {
     this.#number += 1;
-    message.number = this.#number;
-    message.characters = characters;
-    this.#kept.push(message);
+    this.#kept.push({ ...message, number: this.#number, characters });
     this.#characters += characters;
     this.#counted.number += 1;
     while (this.#kept.length > MAX_KEPT || (this.#characters > MAX_CHARACTERS && this.#kept.length > 1)) {
-      this.#characters -= this.#kept.shift().characters;
+      this.#characters -= this.#kept.shift()?.characters ?? 0;
     }
     // If the user has scrolled down, the visible rows stay in place.
     if (this.#frozen === null && this.#top > 0 && this.#isWanted(message)) this.#pushed += 1;
@@ -179,14 +200,15 @@ export class Tail {
   }
 
   focusFilter() {
-    byId('tail-pattern').focus();
-    byId('tail-pattern').select();
+    inputById('tail-pattern').focus();
+    inputById('tail-pattern').select();
   }
 
   closeDetail() {
     this.#detail.close();
   }
 
+  /** @param {Message} message */
   #isWanted(message) {
     return this.#origin.value === '' || message.originating_node === this.#origin.value;
   }
@@ -196,17 +218,20 @@ export class Tail {
     return (this.#frozen ?? this.#kept).filter((message) => this.#isWanted(message)).reverse();
   }
 
+  /** @param {Message & {number?: number}} message */
   #open(message) {
     this.#chosen = message.number ?? null;
     this.#detail.open(message);
     this.#redraw();
   }
 
+  /** @param {KeyboardEvent} event */
   #onKey(event) {
     if (event.target !== this.#list || event.ctrlKey || event.metaKey || event.altKey) return;
     const wanted = this.#wanted();
     const now = wanted.findIndex((message) => message.number === this.#chosen);
     const page = Math.max(1, Math.floor(this.#height / this.#rowHeight) - 1);
+    /** @type {Record<string, number>} */
     const moves = { ArrowDown: now + 1, ArrowUp: Math.max(now - 1, 0), PageDown: now + page, PageUp: now - page, Home: 0, End: wanted.length - 1 };
     if (event.key === 'Enter' && now >= 0) {
       this.#open(wanted[now]);
@@ -222,6 +247,7 @@ export class Tail {
     event.preventDefault();
   }
 
+  /** @param {number} index */
   #reveal(index) {
     const top = index * this.#rowHeight;
     const below = top + this.#rowHeight - this.#height;
@@ -229,6 +255,7 @@ export class Tail {
     else if (below > this.#top) this.#scrollTo(below);
   }
 
+  /** @param {number} top */
   #scrollTo(top) {
     this.#list.scrollTop = top;
     // If this is too far, the scroll event corrects it; reading the position now would force a layout.
@@ -251,12 +278,13 @@ export class Tail {
   #onVisibility() {
     clearTimeout(this.#hiding);
     if (document.hidden) {
-      this.#hiding = setTimeout(() => this.#stream.close(), HIDDEN_MS);
-    } else if (this.#stream.isClosed) {
+      this.#hiding = setTimeout(() => this.#stream?.close(), HIDDEN_MS);
+    } else if (this.#stream?.isClosed) {
       this.#listen(this.#stream.lastEventId);
     }
   }
 
+  /** @param {import('./mesh.js').Mesh} mesh */
   show(mesh) {
     this.#showOrigins(mesh.list().map((node) => node.name));
     this.#showNote();
@@ -280,7 +308,10 @@ export class Tail {
     setAttribute(this.#list, 'data-empty', wanted.length === 0 ? (this.#state === 'open' ? 'No messages yet. New messages will appear here.' : 'Not connected.') : null);
   }
 
-  /** Lists the members, and other nodes that are named in messages. */
+  /**
+   * Lists the members, and other nodes that are named in messages.
+   * @param {string[]} names
+   */
   #showOrigins(names) {
     const wanted = [...new Set([...names, ...this.#kept.map((message) => message.originating_node)])].slice(0, 200);
     const shown = [...this.#origin.options].slice(1).map((option) => option.value);
@@ -305,18 +336,21 @@ export class Tail {
     const where = this.#live ? `listening on ${count(this.#live.live)} of ${count(this.#live.known ?? this.#live.nodes)} nodes${cut}` : 'subscribing';
     const state = { open: where, lost: 'not connected, retrying', refused: 'refused by the node' }[this.#state];
     const without = this.#isWithoutPrivate ? ` Without ${PRIVATE.join(' and ')}, which you have no permission to receive.` : '';
-    const newer = this.#frozen ? `Paused; ${count(this.#kept.filter((message) => message.number > (this.#frozen.at(-1)?.number ?? 0)).length)} newer. ` : '';
+    const newer = this.#frozen ? `Paused; ${count(this.#kept.filter((message) => message.number > (this.#frozen?.at(-1)?.number ?? 0)).length)} newer. ` : '';
     setText(byId('tail-note'), `${newer}${state[0].toUpperCase()}${state.slice(1)}, ${rate(counted.perSecond)} messages per second, ${count(this.#kept.length)} kept.${without}`);
   }
 }
 
+/** @param {(message: Kept) => void} onOpen */
 function createRow(onOpen) {
   const cells = ['time', 'instance', 'topic', 'event', 'origin', 'payload'].map((name) => make('span', { class: name }));
   const element = make('div', { class: 'row', role: 'option' }, ...cells);
+  /** @type {Kept | null} */
   let shown = null;
-  element.addEventListener('click', () => onOpen(shown));
+  element.addEventListener('click', () => shown && onOpen(shown));
   return {
     element,
+    /** @param {{message: Kept, top: number, place: number, size: number, isChosen: boolean}} row */
     update({ message, top, place, size, isChosen }) {
       const transform = `translateY(${top}px)`;
       if (element.style.transform !== transform) element.style.transform = transform;

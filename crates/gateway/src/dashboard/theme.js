@@ -1,3 +1,4 @@
+// @ts-check
 // The colour theme: that of the system, or the user's choice. Runs before the first paint to avoid a flash.
 'use strict';
 {
@@ -5,6 +6,7 @@
   const THEMES = ['auto', 'light', 'dark'];
   const root = document.documentElement;
 
+  const current = () => root.dataset.theme ?? 'auto';
   const stored = () => {
     try {
       return localStorage.getItem(KEY);
@@ -12,23 +14,25 @@
       return null; // The browser may block access.
     }
   };
+  /** @param {string | null} theme */
   const show = (theme) => {
-    root.dataset.theme = THEMES.includes(theme) ? theme : 'auto';
+    root.dataset.theme = THEMES.find((known) => known === theme) ?? 'auto';
     document.dispatchEvent(new Event('themechange'));
   };
 
   show(stored());
-  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => show(root.dataset.theme));
+  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => show(current()));
   document.addEventListener('DOMContentLoaded', () => {
     const button = document.getElementById('theme');
+    if (button === null) return;
     const label = () => {
-      button.textContent = { auto: 'Auto', light: 'Light', dark: 'Dark' }[root.dataset.theme];
+      button.textContent = current().replace(/^./, (first) => first.toUpperCase());
     };
     label();
     button.addEventListener('click', () => {
-      show(THEMES[(THEMES.indexOf(root.dataset.theme) + 1) % THEMES.length]);
+      show(THEMES[(THEMES.indexOf(current()) + 1) % THEMES.length]);
       try {
-        localStorage.setItem(KEY, root.dataset.theme);
+        localStorage.setItem(KEY, current());
       } catch {
         // Not stored: the choice is lost when the page reloads.
       }

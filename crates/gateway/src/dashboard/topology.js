@@ -1,9 +1,17 @@
+// @ts-check
 // Draws the members in a circle and the links between them. The tables beside it show the same for screen readers and
 // on narrow screens.
 
-import { Children, byId, makeSvg, setAttribute, setText } from './dom.js';
+import { Children, elementById, makeSvg, setAttribute, setText } from './dom.js';
 import { roundTrip } from './format.js';
 import { MAX_DRAWN } from './members.js';
+
+/**
+ * @import {LinkState, Mesh, NodeView} from './mesh.js'
+ * @typedef {{x: number, y: number, cos: number, sin: number}} Place
+ * @typedef {{key: string, link: LinkState, from: Place, to: Place, label: string | null, isFaint: boolean}} Edge
+ * @typedef {{node: NodeView, place: Place, trip: string | null, isChosen: boolean, isSilent: boolean, radius: number}} Vertex
+ */
 
 const SIZE = 440;
 /** Space for names above and below the members. */
@@ -15,11 +23,13 @@ const LETTER = 10;
 const TRIP = 55;
 
 export class Topology {
-  #svg = byId('topology');
+  #svg = elementById('topology', SVGElement);
   #edges;
   #labels;
+  /** @type {Children<Vertex>} */
   #nodes;
 
+  /** @param {(name: string) => void} onChoose */
   constructor(onChoose) {
     const layers = ['edges', 'nodes', 'labels'].map((name) => makeSvg('g', { class: name }));
     this.#svg.append(...layers);
@@ -28,19 +38,24 @@ export class Topology {
     this.#labels = new Children(layers[2], createLabel);
   }
 
+  /**
+   * @param {Mesh} mesh
+   * @param {string | null} chosen
+   */
   show(mesh, chosen) {
     const members = mesh.list();
     if (members.length > MAX_DRAWN) return;
     const places = circle(members);
     // The picture gets as wide as its names need.
-    const reach = ({ name }) => {
-      const { x, cos } = places.get(name);
+    /** @type {(node: NodeView, index: number) => number} */
+    const reach = ({ name }, index) => {
+      const { x, cos } = places[index];
       const width = name.length * LETTER + (members.length > MAX_LABELLED ? TRIP : 0);
       return Math.abs(x - SIZE / 2) + (Math.abs(cos) < 0.3 ? width / 2 : width + 25);
     };
     const half = Math.ceil(Math.max(SIZE / 2, ...members.map(reach)));
     // Three members need less space below the centre than above.
-    const heights = [...places.values()].map(({ y }) => y);
+    const heights = places.map(({ y }) => y);
     const top = Math.min(SIZE / 2, ...heights) - AROUND;
     setAttribute(this.#svg, 'viewBox', `${SIZE / 2 - half} ${top.toFixed(1)} ${2 * half} ${(Math.max(SIZE / 2, ...heights) + AROUND - top).toFixed(1)}`);
     const centre = chosen ?? (members.length > MAX_LABELLED ? mesh.viewer : null);
@@ -56,15 +71,15 @@ export class Topology {
         // A missing link to a member that is down is expected.
         const isExpected = link.state === 'up' || !mesh.isUp(one) || !mesh.isUp(other);
         edges.push({
-          key: `${one.name} ${other.name}`, link, from: places.get(one.name), to: places.get(other.name), label: isCrowded ? null : trip,
+          key: `${one.name} ${other.name}`, link, from: places[index], to: places[members.indexOf(other)], label: isCrowded ? null : trip,
           isFaint: isExpected && (centre === null ? isCrowded : !touches),
         });
       }
     }
     this.#edges.show(edges, (edge) => edge.key);
     this.#labels.show(edges.filter((edge) => edge.label !== null), (edge) => edge.key);
-    const shown = members.map((node) => ({
-      node, place: places.get(node.name), trip: trips.get(node.name) ?? null, isChosen: node.name === chosen, isSilent: mesh.isSilent(node),
+    const shown = members.map((node, index) => ({
+      node, place: places[index], trip: trips.get(node.name) ?? null, isChosen: node.name === chosen, isSilent: mesh.isSilent(node),
       radius: 16,
     }));
     this.#nodes.show(shown, ({ node }) => node.name);
@@ -74,26 +89,30 @@ export class Topology {
   }
 }
 
-/** Positions by name: the viewer's node at the top (on the left if there are two members), the others clockwise. */
+/**
+ * The position of each member: the viewer's node at the top (on the left if there are two members), the others clockwise.
+ * @param {NodeView[]} members
+ */
 function circle(members) {
   const middle = SIZE / 2;
   const radius = members.length === 1 ? 0 : middle - (members.length > MAX_LABELLED ? 88 : 64);
-  return new Map(members.map(({ name }, index) => {
+  return members.map((_, index) => {
     const angle = (index / members.length) * 2 * Math.PI - (members.length === 2 ? Math.PI : Math.PI / 2);
     const [cos, sin] = [Math.cos(angle), Math.sin(angle)];
-    return [name, { x: middle + radius * cos, y: middle + radius * sin, cos, sin }];
-  }));
+    return { x: middle + radius * cos, y: middle + radius * sin, cos, sin };
+  });
 }
 
 function createEdge() {
   const element = makeSvg('line', { class: 'edge' });
   return {
     element,
+    /** @param {Edge} edge */
     update({ link, from, to, isFaint }) {
       setAttribute(element, 'data-edge', link.state);
       setAttribute(element, 'data-lanes', link.lanes);
       setAttribute(element, 'data-faint', isFaint);
-      for (const [name, value] of [['x1', from.x], ['y1', from.y], ['x2', to.x], ['y2', to.y]]) setAttribute(element, name, value.toFixed(1));
+      for (const [name, value] of Object.entries({ x1: from.x, y1: from.y, x2: to.x, y2: to.y })) setAttribute(element, name, value.toFixed(1));
     },
   };
 }
@@ -102,15 +121,20 @@ function createLabel() {
   const element = makeSvg('text', { class: 'round-trip', 'text-anchor': 'middle', 'dominant-baseline': 'central' });
   return {
     element,
+    /** @param {Edge} edge */
     update({ from, to, label }) {
       setAttribute(element, 'x', ((from.x + to.x) / 2).toFixed(1));
       setAttribute(element, 'y', ((from.y + to.y) / 2).toFixed(1));
-      setText(element, label);
+      setText(element, label ?? '');
     },
   };
 }
 
-/** A circle means up, a triangle suspect or silent, a square down, independent of the colour. */
+/**
+ * A circle means up, a triangle suspect or silent, a square down, independent of the colour.
+ * @param {Vertex} vertex
+ * @param {(name: string) => void} onChoose
+ */
 function createNode({ node }, onChoose) {
   const shape = makeSvg('path', { class: 'shape' });
   const mark = makeSvg('path', { class: 'stroke' });
@@ -120,6 +144,7 @@ function createNode({ node }, onChoose) {
   element.addEventListener('click', () => onChoose(node.name));
   return {
     element,
+    /** @param {Vertex} vertex */
     update({ node, place, trip, isChosen, isSilent, radius }) {
       const state = node.state === 'alive' && node.snapshot && isSilent ? 'silent' : node.state;
       setAttribute(element, 'data-state', state);
@@ -139,6 +164,10 @@ function createNode({ node }, onChoose) {
   };
 }
 
+/**
+ * @param {string} state
+ * @param {number} radius
+ */
 function outline(state, radius) {
   if (state === 'down') return `M${-radius} ${-radius}h${2 * radius}v${2 * radius}h${-2 * radius}z`;
   if (state === 'suspect' || state === 'silent') return `M0 ${-radius * 1.2}L${radius * 1.2} ${radius * 0.9}H${-radius * 1.2}z`;

@@ -1,21 +1,26 @@
+// @ts-check
 // The table of the other zones.
 
-import { Children, byId, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, setText, tableRow } from './dom.js';
 import { count, duration, roundTrip } from './format.js';
 import { createBadge } from './members.js';
 import { otherZones } from './mesh.js';
 
-/** For each state of a zone: the state of a member with the same colour, and the symbol. */
+/**
+ * For each state of a zone: the state of a member with the same colour, and the symbol.
+ * @type {Record<string, [string, string]>}
+ */
 const STATES = { up: ['alive', '●'], connecting: ['suspect', '▲'], unreachable: ['down', '✕'], stopped: ['unknown', '–'] };
 
 export class Zones {
-  #rows = new Children(byId('zones-table').tBodies[0], createZone);
+  #rows = new Children(bodyOf('zones-table'), createZone);
 
+  /** @param {import('./mesh.js').Mesh} mesh */
   show(mesh) {
     const zones = otherZones(mesh);
     byId('zones').hidden = zones.length === 0;
-    setText(byId('zones-title'), `Other zones, seen from ${mesh.nodes.get(mesh.viewer)?.snapshot?.zone ?? 'here'}`);
-    this.#rows.show(zones.map((zone) => ({ zone })), ({ zone }) => `zone ${zone.zone}`);
+    setText(byId('zones-title'), `Other zones, seen from ${mesh.viewerSnapshot()?.zone ?? 'here'}`);
+    this.#rows.show(zones, ({ zone }) => zone);
   }
 }
 
@@ -26,7 +31,8 @@ function createZone() {
   state.append(badge.element);
   return {
     element,
-    update({ zone }) {
+    /** @param {import('./snapshots.js').Zone} zone */
+    update(zone) {
       const [colour, symbol] = (zone.never_reached ? null : STATES[zone.state]) ?? ['unknown', '?'];
       badge.update(colour, [symbol, zone.state], zone.away_ms > 0 ? ` for ${duration(zone.away_ms)}` : '');
       setText(name, zone.zone);
