@@ -2,6 +2,8 @@
 // Formats numbers and times, in the local time zone.
 
 const COUNT = new Intl.NumberFormat('en');
+const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
+const DAY = new Intl.DateTimeFormat('en', { month: 'short', day: 'numeric' });
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
 /**
@@ -20,6 +22,21 @@ export function rate(number) {
   if (number >= 9_995) return `${(number / 1e3).toPrecision(3)}k`;
   if (number >= 9.95) return COUNT.format(Math.round(number));
   return number < 0.05 ? '0' : number.toFixed(1);
+}
+
+/**
+ * A value of a series: `0.0042 s`, `97.1 %`, `1,204 jobs`, `12.5M`.
+ * @param {number | null} value
+ * @param {string} unit
+ */
+export function amount(value, unit) {
+  if (value === null || !Number.isFinite(value)) return '–';
+  const size = Math.abs(value);
+  // The B of a billion would be read as bytes.
+  let digits = COMPACT.format(value).replace('B', 'G');
+  if (size >= 1e15 || (size > 0 && size < 1e-4)) digits = value.toExponential(1);
+  else if (size >= 100 && size < 1e5) digits = count(Math.round(value));
+  return `${digits} ${unit === 'percent' ? '%' : unit}`.trim();
 }
 
 /** @param {number} number */
@@ -68,6 +85,15 @@ export function clock(time) {
   const text = `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;
   const isToday = at.toDateString() === new Date().toDateString();
   return isToday ? text : `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ${text}`;
+}
+
+/**
+ * `03:15`, or at midnight `Jan 2`.
+ * @param {number} time
+ */
+export function axisTime(time) {
+  const at = new Date(time);
+  return at.getHours() + at.getMinutes() === 0 ? DAY.format(at) : `${two(at.getHours())}:${two(at.getMinutes())}`;
 }
 
 /**

@@ -1,48 +1,52 @@
+// @ts-check
 // The ten instances: rates, totals, drops by reason, buffers and backlogs; of one node or of the whole mesh.
 
-import { Canvas, drawChart, drawSpark } from './chart.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural, rate } from './format.js';
-import { instanceTotals, totalDropped } from './mesh.js';
+import { CHARTED, RATES, instanceTotals, totalDropped } from './mesh.js';
+import { Plot } from './plot.js';
 import { LENGTH } from './series.js';
+
+/**
+ * @import {InstanceTotal, Mesh, NodeView} from './mesh.js'
+ * @typedef {{mesh: Mesh, nodes: NodeView[], sum: InstanceTotal}} Row
+ */
 
 const LABELS = ['Instance', '5 minutes', 'Published/s', 'Delivered/s', 'Received/s', 'Forwarded/s', 'Dropped, by reason', 'Fullest buffer', 'Backlog', 'On disk', 'Worst subscriber'];
 const NUMBERS = ['Published/s', 'Delivered/s', 'Received/s', 'Forwarded/s', 'Backlog', 'On disk'];
-const RATES = ['published', 'delivered', 'received', 'forwarded'];
 /** An instance without a message for this long is folded, unless something is or was wrong with it. */
 const IDLE_MS = 5 * 60_000;
 
-const values = { published: new Float64Array(LENGTH), delivered: new Float64Array(LENGTH), dropped: new Float64Array(LENGTH) };
-
 export class Instances {
-  #colours = null;
+  /** @type {string | null} */
   #chosen = null;
   #showsIdle = false;
   /** State of the charts. They are redrawn when it changes. */
   #drawn = '';
   #isDrawing = false;
+  /** @type {Children<Row>} */
   #rows;
-  #chart;
+  #chart = new Plot();
   #redraw;
 
+  /** @param {() => void} redraw */
   constructor(redraw) {
     this.#redraw = redraw;
-    this.#chart = new Canvas(byId('chart'), () => this.#onCanvasChange());
+    byId('chart').append(this.#chart.element);
     this.#rows = new Children(bodyOf('instances-table'), (row) => this.#createRow(row.sum.instance));
     byId('instances-idle').addEventListener('click', () => {
       this.#showsIdle = !this.#showsIdle;
       this.#redraw();
     });
-    document.addEventListener('themechange', () => {
-      this.#colours = null;
-      this.#onCanvasChange();
-    });
   }
 
+  /**
+   * @param {Mesh} mesh
+   * @param {string | null} scope
+   */
   show(mesh, scope) {
-    this.#colours ??= colours();
-    // Values change once a second, and resizing clears a canvas.
-    const drawn = `${Math.floor(Date.now() / 1000)} ${scope} ${this.#chosen}`;
+    // Values change once a second.
+    const drawn = `${Math.floor(Date.now() / 1000)} ${scope} ${this.#chosen} ${this.#showsIdle}`;
     this.#isDrawing = drawn !== this.#drawn;
     this.#drawn = drawn;
     const nodes = mesh.scope(scope);
@@ -54,17 +58,17 @@ export class Instances {
     const of = scope ?? 'the whole mesh';
     setText(byId('instances-note'), nodes.length === 0 ? `No data from ${of} at the moment.` : 'Below each rate is the total since the nodes started. Select an instance to see its chart.');
     setText(byId('chart-title'), `${this.#chosen ?? 'All instances'}, ${of}`);
-    for (const name of Object.keys(values)) {
-      if (this.#isDrawing) mesh.history(nodes, this.#chosen, name, values[name]);
+    for (const name of CHARTED) {
       let sum = null;
       for (const node of nodes) {
         for (const [of, rates] of node.rates) if (rates && (this.#chosen === null || of === this.#chosen)) sum = (sum ?? 0) + rates[name];
       }
       setText(byId(`chart-${name}`), sum === null ? '–' : rate(sum));
     }
-    if (this.#isDrawing) drawChart(this.#chart, values, this.#colours);
+    if (this.#isDrawing) this.#chart.draw(drawingOf(mesh, nodes, this.#chosen, ['published', 'delivered']));
   }
 
+  /** @param {string[]} idle */
   #showIdleButton(idle) {
     const button = byId('instances-idle');
     setHidden(button, idle.length === 0);
@@ -72,16 +76,13 @@ export class Instances {
     setText(button, this.#showsIdle ? 'Fold idle instances' : `Show ${plural(idle.length, 'idle instance')}: ${idle.join(', ')}`);
   }
 
-  #onCanvasChange() {
-    this.#drawn = '';
-    this.#redraw();
-  }
-
+  /** @param {string} instance */
   #choose(instance) {
     this.#chosen = this.#chosen === instance ? null : instance;
     this.#redraw();
   }
 
+  /** @param {string} instance */
   #createRow(instance) {
     const { element, cells } = tableRow(LABELS, NUMBERS);
     const [name, spark] = cells;
@@ -90,9 +91,8 @@ export class Instances {
     const button = make('button', { type: 'button', class: 'choose' }, instance);
     button.addEventListener('click', () => this.#choose(instance));
     name.append(button);
-    const picture = make('canvas', { class: 'spark', 'aria-hidden': 'true' });
-    spark.append(picture);
-    const canvas = new Canvas(picture, () => this.#onCanvasChange());
+    const plot = new Plot();
+    spark.append(plot.element);
     const metrics = cells.slice(2, 6).map((cell) => {
       const [now, total] = [make('span', { class: 'rate' }), make('span', { class: 'total' })];
       cell.append(now, total);
@@ -104,9 +104,9 @@ export class Instances {
     queue.append(meter, waiting);
     const [kept, keptBytes] = [make('span', { class: 'rate' }), make('span', { class: 'total' })];
     backlog.append(kept, keptBytes);
-    const small = { published: new Float64Array(LENGTH), dropped: new Float64Array(LENGTH) };
     return {
       element,
+      /** @param {Row} row */
       update: ({ mesh, nodes, sum }) => {
         const isChosen = this.#chosen === instance;
         setAttribute(element, 'aria-selected', isChosen ? 'true' : 'false');
@@ -131,14 +131,13 @@ export class Instances {
         const of = sum.worst;
         setText(worst, of ? `${of.patterns.join(' ')} on ${of.node}: ${count(of.queue_messages)} waiting` : 'none');
         setAttribute(worst, 'data-quiet', of === null);
-        if (!this.#isDrawing) return;
-        for (const name of Object.keys(small)) mesh.history(nodes, instance, name, small[name]);
-        drawSpark(canvas, small, this.#colours);
+        if (this.#isDrawing) plot.draw(drawingOf(mesh, nodes, instance, ['published']));
       },
     };
   }
 }
 
+/** @param {InstanceTotal} sum */
 function isIdle(sum) {
   return performance.now() - sum.activeAt > IDLE_MS && totalDropped(sum) === 0 && !sum.deepest?.messages && !sum.hasStorageProblem;
 }
@@ -147,6 +146,7 @@ function createReason() {
   const element = make('span', { class: 'reason' });
   return {
     element,
+    /** @param {[string | null, number]} dropped */
     update([reason, number]) {
       setText(element, reason === null ? 'none' : `${reason} ${count(number)}`);
       setAttribute(element, 'data-quiet', reason === null);
@@ -154,11 +154,18 @@ function createReason() {
   };
 }
 
-function colours() {
-  const of = (name) => getComputedStyle(document.querySelector(`.swatch[data-series=${name}]`)).color;
-  const note = getComputedStyle(byId('instances-note'));
-  return {
-    published: of('published'), delivered: of('delivered'), dropped: of('dropped'), muted: note.color,
-    line: getComputedStyle(byId('instances')).borderTopColor, font: note.fontFamily,
-  };
+/**
+ * The rates of the last five minutes. Seconds with dropped messages are marked.
+ * @param {Mesh} mesh
+ * @param {NodeView[]} nodes
+ * @param {string | null} instance
+ * @param {string[]} names
+ */
+function drawingOf(mesh, nodes, instance, names) {
+  const until = Date.now();
+  const since = until - LENGTH * 1000;
+  /** @param {string} name */
+  const pointsOf = (name) => Array.from(mesh.history(nodes, instance, name), (value, second) => ({ at: since + second * 1000, value: Number.isNaN(value) ? null : value }));
+  const marks = pointsOf('dropped').flatMap(({ at, value }) => (value ? [{ at, words: `${rate(value)} dropped` }] : []));
+  return { since, until, unit: 'a second', marks, curves: names.map((name) => ({ name, colour: name, points: pointsOf(name) })) };
 }

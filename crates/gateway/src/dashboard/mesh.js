@@ -2,7 +2,7 @@
 // Model of the mesh: the latest snapshot of each node, and the rates computed from two of them.
 
 import { absentOf } from './lives.js';
-import { LENGTH, Series, sums } from './series.js';
+import { Series, sums } from './series.js';
 
 /**
  * @import {Life} from './lives.js'
@@ -389,9 +389,9 @@ export class Mesh {
    * @param {string | null} instance
    * @param {string} name
    */
-  history(nodes, instance, name, into = new Float64Array(LENGTH)) {
+  history(nodes, instance, name) {
     const found = nodes.map((node) => node.series.get(instance ?? ALL)?.[name]).filter((series) => series !== undefined);
-    return sums(found, Math.floor(Date.now() / 1000) - 2, into);
+    return sums(found, Math.floor(Date.now() / 1000) - 2);
   }
 }
 

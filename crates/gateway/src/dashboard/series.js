@@ -48,8 +48,8 @@ export class Series {
  * @param {Series[]} series
  * @param {number} last
  */
-export function sums(series, last, into = new Float64Array(LENGTH)) {
-  into.fill(NaN);
+export function sums(series, last) {
+  const into = new Float64Array(LENGTH).fill(NaN);
   for (const one of series) one.addTo(into, last);
   return into;
 }

@@ -17,11 +17,9 @@
   /** @param {string | null} theme */
   const show = (theme) => {
     root.dataset.theme = THEMES.find((known) => known === theme) ?? 'auto';
-    document.dispatchEvent(new Event('themechange'));
   };
 
   show(stored());
-  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => show(current()));
   document.addEventListener('DOMContentLoaded', () => {
     const button = document.getElementById('theme');
     if (button === null) return;
