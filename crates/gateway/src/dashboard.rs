@@ -41,10 +41,11 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 41] = files![
+const FILES: [File; 43] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
+    "account.js": SCRIPT,
     "alerts.js": SCRIPT,
     "chain.js": SCRIPT,
     "dead_letters.js": SCRIPT,
@@ -81,6 +82,7 @@ const FILES: [File; 41] = files![
     "tail.js": SCRIPT,
     "theme.js": SCRIPT,
     "timeline.js": SCRIPT,
+    "token.js": SCRIPT,
     "topology.js": SCRIPT,
     "zones.js": SCRIPT,
 ];

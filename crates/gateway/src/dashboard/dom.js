@@ -30,6 +30,8 @@ export const inputById = (id) => elementById(id, HTMLInputElement);
 /** @param {string} id */
 export const selectById = (id) => elementById(id, HTMLSelectElement);
 /** @param {string} id */
+export const dialogById = (id) => elementById(id, HTMLDialogElement);
+/** @param {string} id */
 export const bodyOf = (id) => elementById(id, HTMLTableElement).tBodies[0];
 
 /**
@@ -48,11 +50,12 @@ export function readStorage(storage, key) {
 /**
  * @param {StorageName} storage
  * @param {string} key
- * @param {string} text
+ * @param {string | null} text null removes the key
  */
 export function writeStorage(storage, key, text) {
   try {
-    globalThis[storage].setItem(key, text);
+    if (text === null) globalThis[storage].removeItem(key);
+    else globalThis[storage].setItem(key, text);
   } catch {
     // Not stored: the setting is lost when the page reloads.
   }

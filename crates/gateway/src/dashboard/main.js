@@ -1,5 +1,6 @@
 // Connects the page: data from the node goes into the mesh model, and the views redraw at most four times a second.
 
+import { Account } from './account.js';
 import { Alerts } from './alerts.js';
 import { DeadLetters } from './dead_letters.js';
 import { Children, byId, make, setAttribute, setText } from './dom.js';
@@ -63,6 +64,7 @@ let troubled = new Set();
 /** Names of the members that have a problem. */
 let troubledNodes = new Set();
 
+const account = new Account();
 const folds = new Folds();
 const gaps = new Gaps();
 const alerts = new Alerts(invalidate);
@@ -124,6 +126,7 @@ async function loadData() {
   // The title of a hidden tab counts the problems, too.
   loadProblems();
   if (document.hidden) return;
+  account.load();
   alerts.load();
   services.load();
   subscriptions.load();

@@ -1,0 +1,48 @@
+// @ts-check
+// Who is signed in and what they may do, with the bar that remembers a token or signs out.
+
+import { byId, inputById, setAttribute, setHidden, setText } from './dom.js';
+import { getJson } from './node.js';
+import { isFromLink, isRemembered, isSignedIn, remember, signOut } from './token.js';
+
+export class Account {
+  /** @type {string | null} the name in the token, if the node has verified it */
+  name = null;
+
+  constructor() {
+    const remembered = inputById('account-remember');
+    remembered.addEventListener('change', () => {
+      remember(remembered.checked);
+      this.#show();
+    });
+    byId('account-open').addEventListener('click', () => showBar(byId('account').hidden));
+    byId('account-close').addEventListener('click', () => showBar(false));
+    byId('sign-out').addEventListener('click', signOut);
+    showBar(isFromLink && isSignedIn() && !isRemembered());
+    this.#show();
+  }
+
+  async load() {
+    /** @type {{name: string | null, may_acknowledge: boolean, may_silence: boolean} | null} */
+    const me = await getJson('v1/me').catch(() => null);
+    // The next request will try again.
+    if (me === null) return;
+    this.name = me.name;
+    // The style sheet hides the buttons whose `data-needs` is missing here.
+    setAttribute(document.documentElement, 'data-may', `${me.may_acknowledge ? 'acknowledge' : ''} ${me.may_silence ? 'silence' : ''}`);
+    this.#show();
+  }
+
+  #show() {
+    setHidden(byId('account-open'), !isSignedIn());
+    setText(byId('account-open'), this.name ?? 'Signed in');
+    setText(byId('account-words'), `You are signed in${this.name === null ? '' : ` as ${this.name}`}${isRemembered() ? '' : ', in this tab only'}.`);
+    inputById('account-remember').checked = isRemembered();
+  }
+}
+
+/** @param {boolean} isOpen */
+function showBar(isOpen) {
+  setHidden(byId('account'), !isOpen);
+  setAttribute(byId('account-open'), 'aria-expanded', String(isOpen));
+}
