@@ -18,7 +18,7 @@ const giveUp = async () => call('POST', '/v1/work/mail/answer', { op: 'give_up',
 
 await call('PUT', '/v1/groups/mail', { instance: 'events', patterns: ['letters:*'] });
 await until('b knows the group', async () => (await (await fetch(`${b}/v1/groups`)).json()).length === 1);
-const { browser, page, watch } = await open(a);
+const { browser, page, watch } = await open(a, { at: 'mesh' });
 try {
   await publish(a, 'events', 'letters:one', null, { body: '{"exact": 12345678901234567890}' });
   await publish(b, 'events', 'letters:two', { text: HARM });

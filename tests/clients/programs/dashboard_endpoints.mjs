@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { open, screenshot, text, until } from './dashboard_page.mjs';
 
 const [node] = process.argv.slice(2);
-const { browser, page, watch } = await open(node);
+const { browser, page, watch } = await open(node, { at: 'endpoints' });
 try {
   const row = page.locator('#endpoints-table tr[data-endpoint=shop]');
   const shows = (what, words) => until(what, async () => words.test(await row.innerText()));
@@ -11,7 +11,6 @@ try {
   await shows('the endpoint is listed', /shop \(webhook\)/);
   await shows('it is active', /active/);
   assert.match(await text(page, '#endpoints-note'), /^1 webhook or on-call service/);
-  await page.getByRole('navigation').getByRole('link', { name: 'Endpoints' }).click();
   await click('Test');
   await shows('the test is accepted', /accepted/);
   await click('Pause');

@@ -1,6 +1,6 @@
 // Two of five hosts die, one with the only database, and somebody acknowledges that: dashboard_losses.mjs A B C D E
 import assert from 'node:assert/strict';
-import { open, order, screenshot, text, until } from './dashboard_page.mjs';
+import { expectText, open, order, screenshot, text, until } from './dashboard_page.mjs';
 
 const [a, b, , d, e] = process.argv.slice(2);
 
@@ -13,8 +13,8 @@ async function call(method, url, body) {
 for (const [node, component] of [[b, 'web'], [d, 'web'], [e, 'db']]) await call('POST', `${node}/v1/broadcast/health_update`, { component, status: 'healthy' });
 const { browser, page, watch } = await open(a);
 try {
-  const shows = (selector, words) => until(`${selector} shows ${words}`, async () => words.test(await text(page, selector)));
-  await shows('[data-metric=up]', /^5 of 5$/);
+  const shows = (selector, words) => expectText(page, selector, words);
+  await shows('#hosts-up', /^5 of 5$/);
   await shows('#services-table tr[data-service=db]', /1 healthy/);
   for (const node of ['d', 'e']) await order(`kill ${node}`);
   for (const node of ['d', 'e']) {
@@ -23,7 +23,7 @@ try {
   }
   for (const node of ['d', 'e']) await shows('#findings', new RegExp(`${node} is down\\.\\s+since.*\\s+Acknowledged by ann`));
   await shows('#findings', /d is down[^]*web is unknown on d[^]*e is down[^]*db is unknown on e[^]*Follows from node_failure:e/);
-  await shows('[data-metric=up]', /^3 of 5$/);
+  await shows('#hosts-up', /^3 of 5$/);
   assert.equal(await page.locator('#verdict').getAttribute('data-level'), 'bad');
   await screenshot(page, 'two-of-five-acknowledged');
 

@@ -1,7 +1,7 @@
 // The dashboard shows the same numbers for three nodes as their /metrics: dashboard_metrics.mjs A B C
 import assert from 'node:assert/strict';
 import net from 'node:net';
-import { epochOf, goTo, memberIs, open, screenshot, publish, text, until } from './dashboard_page.mjs';
+import { epochOf, goTo, memberIs, open, publish, screenshot, text, until } from './dashboard_page.mjs';
 
 const urls = Object.fromEntries(['a', 'b', 'c'].map((name, index) => [name, process.argv[2 + index]]));
 /** Totals of an instance, by column of the table, with the metric. */
@@ -71,7 +71,7 @@ try {
   assert.notEqual(paint, null);
   console.log(`log: first paint after ${Math.round(paint)} ms`);
   await until('there are no findings', async () => (await text(page, '#verdict-words')) === 'All is well');
-  await goTo(page, 'Links');
+  await goTo(page, 'links');
   for (const [name, url] of Object.entries(urls)) {
     const members = await (await fetch(`${url}/v1/members`)).json();
     const epoch = String(members.find((one) => one.node === name).epoch);
@@ -81,6 +81,7 @@ try {
   await until('all links are up', async () => (await page.locator('#topology line.edge[data-edge=up]').count()) === 3);
   await until('the lanes are shown', async () => /urgent .* lost/.test(await text(page, '#links-table [data-label=Lanes]')));
 
+  await goTo(page, 'messages');
   await page.locator('#instances-idle').click();
   for (let n = 0; n < 25; n += 1) await publish(urls.a, 'events', 'pages:one', { n });
   for (let n = 0; n < 7; n += 1) await publish(urls.b, 'audit', 'pages:two', { n });
@@ -115,6 +116,7 @@ try {
     return groups.every((known) => known.length === 1);
   });
   for (const url of Object.values(urls)) await publish(url, 'events', 'letters:one', {});
+  await goTo(page, 'mesh');
   await until('the work group is shown', async () => (await text(page, '#groups-table [data-group=mail] [data-label=Pending]')) === '3');
   await until('the missing worker is among the findings', async () => /3 messages wait for the work group mail/.test(await text(page, '#findings')));
 
@@ -127,6 +129,7 @@ try {
   });
   await until('the dropped messages are among the findings', async () => /messages? of metrics dropped on b for subscribers that read too slowly/.test(await text(page, '#findings')));
   assert.match(await text(page, '#findings li[data-follows]'), /dropped on b[^]*Follows from bus_consumer_lagging:b:metrics/);
+  await goTo(page, 'messages');
   await page.selectOption('#scope', 'b');
   await until('the table shows the reason and the worst subscriber', async () => {
     const row = page.locator('#instances-table tr[data-instance=metrics]');
@@ -143,6 +146,7 @@ try {
       await screenshot(page, `metrics-${width}-${theme}`);
     }
   }
+  await goTo(page, 'links');
   assert.equal(await page.locator('#topology').isVisible(), true);
   await page.setViewportSize({ width: 360, height: 800 });
   assert.equal(await page.locator('#topology').isVisible(), false, 'the table replaces it on narrow screens');

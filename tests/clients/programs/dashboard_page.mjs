@@ -21,18 +21,19 @@ export async function order(words) {
   process.stdin.unref();
 }
 
-/** Opens the dashboard of a node. Returns the browser, the page and its watch. */
-export async function open(url, { width = 1440, height = 900, theme = 'light' } = {}) {
+/** Opens the dashboard of a node, `at` a page or section. Returns the browser, the page and its watch. */
+export async function open(url, { width = 1440, height = 900, theme = 'light', at = null } = {}) {
   const browser = await startBrowser();
   const page = await browser.newPage({ viewport: { width, height }, colorScheme: theme });
   page.setDefaultTimeout(WITHIN);
   const watch = new Watch(page, url);
   await page.goto(`${url}/`);
   assert.equal(page.url(), `${url}/dashboard`, 'browsers are redirected to the dashboard');
+  if (at) await goTo(page, at);
   return { browser, page, watch };
 }
 
-class Watch {
+export class Watch {
   #origin;
   #problems = [];
   #elsewhere = [];
@@ -84,11 +85,27 @@ export const member = (page, name) => page.locator(`#members-table tr[data-node=
 /** The epoch of a peer, as the table of links has it. */
 export const epochOf = (page, name) => page.locator(`#links-table tr[data-peer="${name}"] [data-label=Epoch]`).innerText();
 
-/** Opens a section by its link in the header. */
-export const goTo = (page, name) => page.getByRole('navigation').getByRole('link', { name }).click();
+/** Opens a page or a section by its address. */
+export async function goTo(page, id) {
+  await page.evaluate((hash) => location.assign(hash), `#${id}`);
+  await page.locator(`#${id}`).waitFor();
+}
 
-/** Waits until the row of a member shows a state, in its attribute and its text. */
-export function memberIs(page, name, state) {
+/** Waits until the text of an element matches. */
+export const expectText = (page, selector, words) => until(`${selector} shows ${words}`, async () => {
+  assert.match(await text(page, selector), words);
+  return true;
+});
+
+/** Sends JSON to a node, which must accept it. */
+export async function send(method, url, body) {
+  const response = await fetch(url, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
+  assert.ok(response.ok, `${method} ${url}: ${await response.text()}`);
+}
+
+/** Goes to the page of the mesh, and waits until the row of a member shows a state, in its attribute and its text. */
+export async function memberIs(page, name, state) {
+  await goTo(page, 'mesh');
   return until(`${name} is ${state}`, async () => {
     const row = member(page, name);
     const words = await row.locator('.badge').innerText();

@@ -25,7 +25,7 @@ await work('reserve', { op: 'done' });
 await work('charge', { op: 'give_up', reason: '<img src=x> declined' });
 await work('charge-undo', { op: 'give_up', reason: 'the bank is closed' });
 
-const { browser, page, watch } = await open(node);
+const { browser, page, watch } = await open(node, { at: 'mesh' });
 try {
   const [row, run] = [page.locator('tr[data-process=checkout]'), page.locator('#runs-list > li[data-run="1"]')];
   /** @type {(what: string, words: RegExp) => Promise<void>} */

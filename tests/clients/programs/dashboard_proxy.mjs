@@ -2,7 +2,7 @@
 // dashboard_proxy.mjs A
 import http from 'node:http';
 import { pipeline } from 'node:stream';
-import { memberIs, order, text, until } from './dashboard_page.mjs';
+import { goTo, memberIs, order, text, until } from './dashboard_page.mjs';
 import { startBrowser } from './shared.cjs';
 
 const node = new URL(process.argv[2]);
@@ -30,6 +30,7 @@ try {
   const page = await browser.newPage();
   await page.goto(`http://127.0.0.1:${proxy.address().port}/login`);
   await memberIs(page, 'a', 'self');
+  await goTo(page, 'messages');
   await page.locator('#publish summary').click();
   await page.fill('#publish-topic', '../a//b c');
   await page.fill('#publish-payload', 'through the proxy');

@@ -1,6 +1,6 @@
 // The section on services with three nodes, and the page with the answers of a mesh of 100: dashboard_services.mjs A B C
 import assert from 'node:assert/strict';
-import { goTo, member, open, order, screenshot, text, until } from './dashboard_page.mjs';
+import { expectText, goTo, open, order, screenshot, until } from './dashboard_page.mjs';
 
 const [a, b, c] = process.argv.slice(2);
 
@@ -41,13 +41,13 @@ await report(a, '<b>web', 'healthy');
 await report(b, '<b>web', 'unhealthy', { error: '<i>refused' });
 const { browser, page, watch } = await open(a);
 try {
-  const shows = (selector, words) => until(`${selector} shows ${words}`, async () => words.test(await text(page, selector)));
-  assert.equal(await page.locator('main > section:visible').nth(1).getAttribute('id'), 'services');
+  const shows = (selector, words) => expectText(page, selector, words);
+  assert.equal(await page.locator('section:visible').nth(1).getAttribute('id'), 'services');
   await shows('#findings', /<b>web is unhealthy on b\./);
   await shows('#services-table tbody tr', /unhealthy\s+<b>web\s+1 healthy, 1 unhealthy\s+b/);
   await page.locator('#services-table button').first().click();
   await shows('#service-hosts-table tbody', /unhealthy\s+b\s.*role=web\s+error: "<i>refused"[^]*healthy\s+a\s/);
-  await until('the load of a host', async () => /role=web\s+\d+ %\s+\d+ %/.test(await member(page, 'b').innerText()));
+  await shows('#hosts [data-node=b]', /1 problem\s+b\s+role=web\s+\d+ %\s+\d+ %\s+\d+ % \//);
   await screenshot(page, 'services-3-nodes');
   await report(b, '<b>web', 'healthy');
   await until('the finding ends', async () => !/web/.test(await page.locator('#findings').innerText()));
@@ -58,9 +58,17 @@ try {
   await pretendHundred(page);
   await shows('#findings', /is down\. Likewise 6 more/);
   await shows('#services-table tbody tr', /web\s+91 healthy, 2 unhealthy/);
+  await shows('#hosts tbody tr', /ip-10-0-50-17/);
+  await page.selectOption('#hosts-order', 'CPU');
+  await shows('#hosts tbody tr', /ip-10-0-59-17/);
+  await page.getByRole('button', { name: 'Show all 100 hosts' }).click();
+  await until('all hosts are listed', async () => (await page.locator('#hosts tbody tr').count()) === 100);
+  await page.fill('#hosts-filter', '0-77-');
+  await shows('#hosts tbody tr', /ip-10-0-77-17/);
+  await goTo(page, 'mesh');
   await shows('#members-table tbody tr', /ip-10-0-50-17\.eu-central-1\.compute\.internal/);
   assert.equal(await page.locator('#findings li').count(), 2);
-  await goTo(page, 'Links');
+  await goTo(page, 'links');
   assert.equal(await page.locator('#topology').isVisible(), false);
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth && document.body.scrollHeight < 4000));
   await screenshot(page, 'services-100-nodes');

@@ -1,6 +1,6 @@
 // A silence is made and ended on the page of a node, and marks an alert meanwhile: dashboard_silences.mjs NODE OTHER
 import assert from 'node:assert/strict';
-import { goTo, open, screenshot, text, until } from './dashboard_page.mjs';
+import { expectText, goTo, open, screenshot } from './dashboard_page.mjs';
 
 const [node, other] = process.argv.slice(2);
 const send = async (method, path, body) => assert.ok((await fetch(`${node}/v1/${path}`, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })).ok);
@@ -8,14 +8,14 @@ await send('PUT', 'integration', { enabled: true });
 await send('POST', 'broadcast/alert', { alert_type: 'backup_failure', severity: 'error', message: 'the backup has failed' });
 const { browser, page, watch } = await open(node);
 try {
-  const shows = (selector, words) => until(`${selector} shows ${words}`, async () => words.test(await text(page, selector)));
-  const click = (name) => page.locator('#silences').getByRole('button', { name, exact: true }).click();
+  const shows = (selector, words) => expectText(page, selector, words);
+  const click = (name) => page.getByRole('button', { name, exact: true }).click();
   const mark = '#alerts-list [data-key^=backup_failure] .silenced';
-  await goTo(page, 'Silences');
+  await goTo(page, 'alerts');
   await page.getByText('Add a silence').click();
   await page.fill('#silence-reason', '<b>new</b> disk');
   await click('Silence');
-  await shows('#silence-answer', /^Not silenced: a silence must select/);
+  await shows('#silence-error', /^Not silenced: a silence must select/);
   await page.fill('#silence-hosts', 'a, b');
   await click('Silence');
   await shows('#silences-table tbody', /active.*host a, host b.*<b>new<\/b> disk/s);
@@ -27,6 +27,13 @@ try {
   await page.locator(mark).waitFor({ state: 'hidden' });
   const [known] = await (await fetch(`${other}/v1/silences?all`)).json();
   assert.equal(known.state, 'ended');
+
+  await page.locator('#findings').getByRole('button', { name: 'Silence…' }).click();
+  await page.keyboard.type('known');
+  await page.keyboard.press('Enter');
+  await shows('#notice', /^Silenced: key backup_failure[^,]*$/);
+  await page.locator(mark).waitFor();
+  await page.locator('#findings').getByRole('button', { name: 'Silence…' }).waitFor({ state: 'hidden' });
   watch.expectClean(/status of 4\d\d.*v1\/silences/);
 } finally {
   await browser.close();

@@ -1,6 +1,6 @@
 // A host logs errors, raises an alert and dies, and the other nodes restart. Its story tells it all: dashboard_story.mjs A B C
 import assert from 'node:assert/strict';
-import { memberIs, open, order, publish, screenshot, text, until } from './dashboard_page.mjs';
+import { expectText, goTo, memberIs, open, order, publish, screenshot, text, until } from './dashboard_page.mjs';
 
 const [a, b, c] = process.argv.slice(2);
 const post = async (url, path, body) => {
@@ -9,7 +9,7 @@ const post = async (url, path, body) => {
 };
 const { browser, page, watch } = await open(a, { width: 1366, height: 768 });
 try {
-  const shows = (selector, words) => until(`${selector} shows ${words}`, async () => words.test(await text(page, selector)));
+  const shows = (selector, words) => expectText(page, selector, words);
   const timeline = async () => {
     await shows('#story-note', /newest first/);
     return text(page, '#story-table tbody');
@@ -20,10 +20,9 @@ try {
     return false;
   });
   await memberIs(page, 'c', 'alive');
-  await page.evaluate(() => document.getElementById('processes-link').removeAttribute('hidden'));
   const isCut = (element) => element.scrollWidth > element.clientWidth;
   for (const part of ['html', '.top nav', '#members > .long']) assert.equal(await page.locator(part).evaluate(isCut), false, part);
-  assert.equal(await page.locator('#links-table').isVisible(), false);
+  await goTo(page, 'alerts');
 
   await publish(b, 'logging', 'logs:b', { level: 'error', message: 'a line of another host' });
   for (let n = 1; n <= 510; n += 1) await publish(c, 'logging', 'logs:c', { level: 'info', message: `request ${n}.` });
@@ -41,7 +40,7 @@ try {
     await timeline();
     return /up to/.test(await text(page, '#story-memory'));
   });
-  await page.locator('#story-close').click();
+  await goTo(page, 'overview');
   await page.locator('#story').waitFor({ state: 'hidden' });
 
   await order('copied c');
@@ -52,7 +51,7 @@ try {
   await until('the mesh has noted the time of the loss', async () => (await (await fetch(`${b}/v1/lives`)).json()).find(({ node }) => node === 'c').since);
   for (const name of ['a', 'b']) await order(`restart ${name}`);
   await page.reload();
-  await page.locator('#nodes [data-node=c]').click();
+  await page.locator('#hosts [data-node=c] a').click();
   await tells(/night shift\s+Acknowledged: Node c is down \(new disk\).*c is down, as .*The disk fails.*error\s+kernel\s+<b>I\/O error<\/b> & more.*c has started/s);
   const all = await timeline();
   assert.deepEqual(all.match(/db is \w+/g), ['db is healthy', 'db is degraded'], 'only changes of health');
@@ -65,8 +64,8 @@ try {
   await page.locator('#story-earlier').click();
   await shows('#story-table', /request 1\./);
 
-  await page.fill('#story-text', 'error</b> & more');
-  await page.getByRole('button', { name: 'Day' }).click();
+  await page.fill('#story [name=text]', 'error</b> & more');
+  await page.locator('#story').getByLabel('Period').selectOption('last day');
   await shows('#story-note', /^1 line /);
   const shared = await browser.newPage({ timezoneId: 'Asia/Kolkata' });
   await shared.goto(`${b}/dashboard${await page.locator('#story-link').getAttribute('href')}`);
@@ -74,10 +73,15 @@ try {
   assert.match(await text(shared, '#story-table'), /I\/O error/);
 
   await shared.goto(`${b}/dashboard#story?host=gone`);
-  await until('a former member gets a week', async () => Date.now() - Date.parse(/since=(.*)/.exec(shared.url())[1]) > 6 * 86_400_000);
+  await until('a former member gets a week', async () => shared.url().endsWith('since=168h'));
+
+  await shared.goto(`${b}/dashboard#logs?severity=error`);
+  await expectText(shared, '#logs-table', /c\s+◆\s+error\s+kernel\s+<b>I\/O error[^]*b\s+◆\s+error.*a line of another host/s);
+  await expectText(shared, '#logs-missing', /No answer from c/);
+  await shared.close();
 
   await page.route('**/v1/subscribe?*alerts*', (route) => route.abort());
-  await page.getByRole('button', { name: 'Week' }).click();
+  await page.locator('#story').getByLabel('Period').selectOption('last week');
   await shows('#story-missing', /Not loaded: .* \(alerts\)/);
   watch.expectClean(/net::ERR_|status of 503/);
 } finally {

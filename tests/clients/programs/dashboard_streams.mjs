@@ -7,12 +7,11 @@ const settings = { instance: 'events', patterns: ['orders:*', '<b>'], copies: 1 
 assert.equal((await fetch(`${node}/v1/streams/orders`, { method: 'PUT', body: JSON.stringify(settings) })).status, 201);
 assert.equal((await fetch(`${node}/v1/append/orders/orders:7?expect=0`, { method: 'POST', body: 'x' })).status, 200);
 assert.equal((await fetch(`${other}/v1/kv/flags`, { method: 'PUT', body: '{}' })).status, 201);
-const { browser, page, watch } = await open(node);
+const { browser, page, watch } = await open(node, { at: 'streams' });
 try {
   const row = page.locator('#streams-table tr[data-stream=orders]');
   /** @type {(what: string, words: RegExp) => Promise<void>} */
   const shows = (what, words) => until(what, async () => words.test(await row.innerText()));
-  await page.getByRole('navigation').getByRole('link', { name: 'Streams' }).click();
   await shows('the stream is listed', /events: orders:\* and <b>\s+a\s+on b; no failover\s+1\s/);
   const bucket = page.locator('#streams-table tr[data-stream=KV_flags]');
   await until('the bucket is listed', async () => /^flags\s+key-value bucket\s+b\s/.test(await bucket.innerText()));

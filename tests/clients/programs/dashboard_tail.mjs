@@ -1,12 +1,12 @@
 // The live tail: filters, pause, details of a message and related messages, and contents that look like HTML:
 // dashboard_tail.mjs A B
 import assert from 'node:assert/strict';
-import { open, screenshot, publish, text, until } from './dashboard_page.mjs';
+import { goTo, open, publish, screenshot, text, until } from './dashboard_page.mjs';
 
 const [a, b] = process.argv.slice(2);
 const HARM = '<img src=x onerror=alert(1)><script>alert(2)</script>"\'><svg onload=alert(3)>';
 
-const { browser, page, watch } = await open(a, { theme: 'dark' });
+const { browser, page, watch } = await open(a, { theme: 'dark', at: 'messages' });
 const rows = async () => (await page.locator('#tail-rows .row .topic').allInnerTexts());
 const untilSubscribed = () => until('the tail is subscribed on both nodes', async () => /Listening on 2 of 2 nodes/.test(await text(page, '#tail-note')));
 const untilShown = (topic) => until(`the tail shows ${topic}`, async () => (await rows()).includes(topic));
@@ -54,7 +54,7 @@ try {
   // A cause and its effects on several instances, with one correlation id.
   const cause = await publish(a, 'events', 'orders:paid', { order: 7 }, { query: '?event=paid&correlation_id=order-7' });
   const effect = await publish(b, 'audit', 'orders:booked', { order: 7 }, { query: `?event=booked&correlation_id=order-7&causation_id=${encodeURIComponent(cause)}` });
-  await publish(a, 'events', 'orders:sent', { exact: 12345678901234567890.0 }, {
+  await publish(a, 'events', 'orders:sent', null, {
     query: `?event=sent&correlation_id=order-7&causation_id=${encodeURIComponent(effect)}`, body: '{"exact": 12345678901234567890, "one": 1.0}',
   });
   await untilShown('orders:sent');
@@ -79,7 +79,7 @@ try {
 
   // Contents of messages are always shown as text.
   await choose('events', '*');
-  const before = await page.evaluate(() => document.querySelectorAll('script, img, svg, iframe, object, embed, link, style').length);
+  const before = await page.evaluate(() => document.querySelectorAll('script, img, svg:not(.plot svg), iframe, object, embed, link, style').length);
   const query = `?event=${encodeURIComponent(HARM)}&correlation_id=${encodeURIComponent(HARM)}`;
   const headers = { 'content-type': 'text/html', 'bellwether-header-x': HARM };
   const topic = '<img src=x onerror=alert(4)>';
@@ -101,9 +101,11 @@ try {
   const alert = { alert_type: 'harm', severity: 'warning', message: HARM };
   const raised = await fetch(`${a}/v1/broadcast/alert`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(alert) });
   assert.equal(raised.status, 200, await raised.text());
+  await goTo(page, 'alerts');
   await until('the alert is shown as text', async () => (await text(page, '#alerts-list')).includes('<svg onload=alert(3)>'));
   await until('the finding is shown as text', async () => (await text(page, '#findings')).includes('<svg onload=alert(3)>'));
-  assert.equal(await page.evaluate(() => document.querySelectorAll('script, img, svg, iframe, object, embed, link, style').length), before, 'the contents must not have added elements');
+  assert.equal(await page.evaluate(() => document.querySelectorAll('script, img, svg:not(.plot svg), iframe, object, embed, link, style').length), before, 'the contents must not have added elements');
+  await goTo(page, 'messages');
   await screenshot(page, 'tail-harm-1440-dark');
 
   // The keys are listed, and an invalid pattern is reported with the node's error.

@@ -1,6 +1,6 @@
 // The dashboard of a node that requires a token: dashboard_token.mjs A TOKEN
 import assert from 'node:assert/strict';
-import { memberIs, open, text, until } from './dashboard_page.mjs';
+import { goTo, memberIs, open, text, until } from './dashboard_page.mjs';
 
 const [a, token] = process.argv.slice(2);
 const { browser, page, watch } = await open(a);
@@ -17,9 +17,10 @@ try {
   await page.keyboard.press('Enter');
   await until('the page asks again after a wrong token', async () => page.locator('#token-dialog').isVisible());
   await page.fill('#token', token);
-  await page.keyboard.press('Enter');
+  await Promise.all([page.waitForEvent('load'), page.keyboard.press('Enter')]);
   await memberIs(page, 'a', 'self');
   assert.equal(await page.locator('#token-dialog').isVisible(), false);
+  await goTo(page, 'messages');
   // Some instances need an explicit permission that the token does not have. The tail shows the others.
   await until('the tail is subscribed', async () => /Listening on 1 of 1 nodes/.test(await text(page, '#tail-note')));
   const response = await fetch(`${a}/v1/publish/alerts/seen`, { method: 'POST', headers: { authorization: `Bearer ${token}`, 'content-type': 'application/json' }, body: '{}' });

@@ -1,13 +1,13 @@
 // Several dashboards of one node in one browser, which opens six connections to it: dashboard_windows.mjs A
 import assert from 'node:assert/strict';
-import { memberIs, open, publish, text, until } from './dashboard_page.mjs';
+import { goTo, memberIs, open, publish, text, until } from './dashboard_page.mjs';
 
 const WINDOWS = 3;
 /** Instances that the tail shows at first, each with a subscription. */
 const SUBSCRIPTIONS = 5;
 
 const [a] = process.argv.slice(2);
-const { browser, watch } = await open(a);
+const { browser, watch } = await open(a, { at: 'messages' });
 try {
   // Pages of one context share the connections.
   const context = await browser.newContext();
@@ -19,6 +19,7 @@ try {
   }
   for (const each of pages) {
     await memberIs(each, 'a', 'self');
+    await goTo(each, 'messages');
     await until('the tail is subscribed', async () => /Listening on 1 of 1 nodes/.test(await text(each, '#tail-note')));
   }
   // Every page still gets what it asks for, and messages.

@@ -1,13 +1,13 @@
 // An operator's view of a lost host and of a key replacement: operator.mjs A
 import assert from 'node:assert/strict';
-import { memberIs, open, screenshot, order, text, until } from './dashboard_page.mjs';
+import { memberIs, open, order, screenshot, text, until } from './dashboard_page.mjs';
 
 const [a] = process.argv.slice(2);
 const { browser, page, watch } = await open(a);
 const allIsWell = async () => {
   for (const [name, state] of [['a', 'self'], ['b', 'alive'], ['c', 'alive']]) await memberIs(page, name, state);
   await until('there are no findings about lost nodes or messages', async () => (await text(page, '#findings')) === '' || !/down|lost|gap/i.test(await text(page, '#findings')));
-  assert.equal(await text(page, '[data-metric=up]'), '3 of 3');
+  assert.equal(await text(page, '#hosts-up'), '3 of 3');
 };
 try {
   await allIsWell();

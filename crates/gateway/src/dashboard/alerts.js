@@ -1,23 +1,42 @@
-// The list of alerts, and their acknowledgement.
+// @ts-check
+// The list of alerts, with who was told of each.
 
-import { Children, byId, inputById, make, readStorage, setAttribute, setHidden, setText, writeStorage } from './dom.js';
+import { linkTo } from './address.js';
+import { createBadge, lookOf } from './badge.js';
+import { Children, byId, inputById, make, setAttribute, setHidden, setText } from './dom.js';
 import { clock, count, duration, list, plural } from './format.js';
-import { SEVERITIES, createBadge } from './members.js';
-import { getJson, messageOf, postJson } from './node.js';
-import { alertLink } from './story.js';
+import { getJson, messageOf } from './node.js';
+
+/**
+ * @import {Actions} from './actions.js'
+ * @typedef {{recipient: string, notice: string, status: string, nodes: string[], timestamp: string,
+ *   error_reason: string | null}} Notification
+ * @typedef {{alert_id: string, key: string, title: string, severity: string, state: string, level: string, source: string,
+ *   node: string, reporter?: string, raised_at: string, last_seen: string, count: number, context: Record<string, unknown>,
+ *   nodes: {node: string, recovered: boolean}[], acknowledged_by: string | null, ack_note: string | null,
+ *   resolution: string | null, silenced?: Record<string, string>, notifications?: Notification[]}} Alert
+ */
 
 /** Any more are only counted. */
 const MAX_LISTED = 100;
-const BY = 'bellwether.acknowledges_as';
 
 export class Alerts {
-  /** All alerts that the node remembers, open ones first. */
+  /**
+   * All alerts that the node remembers, open ones first.
+   * @type {Alert[]}
+   */
   known = [];
+  /** @type {string | null} */
   #error = null;
-  #rows = new Children(byId('alerts-list'), () => createAlert(() => this.load()));
+  #rows;
   #invalidate;
 
-  constructor(invalidate) {
+  /**
+   * @param {Actions} actions
+   * @param {() => void} invalidate
+   */
+  constructor(actions, invalidate) {
+    this.#rows = new Children(byId('alerts-list'), () => createAlert(actions));
     this.#invalidate = invalidate;
     inputById('alerts-all').addEventListener('change', invalidate);
   }
@@ -32,22 +51,19 @@ export class Alerts {
     this.#invalidate();
   }
 
-  /** Returns whether any are listed. */
   show() {
     const all = inputById('alerts-all').checked;
     const wanted = this.known.filter((alert) => all || alert.state !== 'cleared');
     this.#rows.show(wanted.slice(0, MAX_LISTED), (alert) => alert.alert_id);
     const open = this.known.filter((alert) => alert.state === 'open').length;
-    const tally = byId('tally-alerts');
-    setText(tally, count(open));
-    setHidden(tally, open === 0);
+    setText(byId('alerts-open'), this.#error === null ? count(open) : '–');
     const unlisted = wanted.length > MAX_LISTED ? ` ${count(wanted.length - MAX_LISTED)} more are not listed.` : '';
     const words = wanted.length === 0 ? 'No alerts.' : `${plural(open, 'alert is', 'alerts are')} open.${unlisted}`;
     setText(byId('alerts-note'), this.#error === null ? words : `Cannot load alerts: ${this.#error}`);
-    return wanted.length > 0;
   }
 }
 
+/** @param {Notification} notification */
 function describeNotification({ recipient, notice, status, timestamp, error_reason: reason }) {
   return `${recipient}: ${notice} ${status} at ${clock(timestamp)}${reason ? ` (${reason})` : ''}`;
 }
@@ -57,14 +73,16 @@ function createHost() {
   const element = make('a');
   return {
     element,
+    /** @param {{node: string, recovered: boolean, alert: Alert}} host */
     update({ node, recovered, alert }) {
       setText(element, recovered ? `${node} (recovered)` : node);
-      setAttribute(element, 'href', alertLink(alert, node));
+      setAttribute(element, 'href', linkTo('story', { host: node, alert: alert.alert_id }));
     },
   };
 }
 
-function createAlert(reload) {
+/** @param {Actions} actions */
+function createAlert(actions) {
   const badge = createBadge();
   const title = make('a', { title: 'Show the story of its host' });
   const affected = make('p', { class: 'affected' });
@@ -74,43 +92,17 @@ function createAlert(reload) {
   const taken = make('p', { class: 'taken' });
   const silenced = make('p', { class: 'silenced' });
   const told = make('p', { class: 'muted' });
-  const error = make('p', { class: 'error', role: 'alert', hidden: true });
-  const by = make('input', { required: true, maxlength: 128, autocomplete: 'username', value: readStorage('localStorage', BY) ?? '' });
-  const note = make('input', { maxlength: 500, autocomplete: 'off', placeholder: 'what you are going to do' });
-  const form = make('form', { class: 'tools', hidden: true }, make('label', {}, 'As ', by), make('label', { class: 'wide' }, 'Note ', note),
-    make('button', { class: 'primary' }, 'Acknowledge'), make('button', { type: 'button', class: 'cancel' }, 'Cancel'));
-  const open = make('button', { type: 'button' }, 'Acknowledge…');
-  const element = make('li', {}, make('div', { class: 'line' }, badge.element, make('strong', {}, title), state, open), facts, affected, silenced, told, taken, form, error);
-  let id = null;
-  const toggle = (isOpen) => {
-    setHidden(form, !isOpen);
-    setHidden(open, isOpen);
-    (isOpen ? by : open).focus();
-  };
-  open.addEventListener('click', () => toggle(true));
-  form.querySelector('.cancel').addEventListener('click', () => toggle(false));
-  form.addEventListener('submit', async (event) => {
-    event.preventDefault();
-    setHidden(error, true);
-    try {
-      await postJson(`v1/alerts/${encodeURIComponent(id)}/acknowledge`, { by: by.value.trim(), note: note.value.trim() || null });
-      writeStorage('localStorage', BY, by.value.trim());
-      setHidden(form, true);
-      reload();
-    } catch (err) {
-      setText(error, `Not acknowledged: ${messageOf(err)}`);
-      setHidden(error, false);
-    }
-  });
+  const buttons = actions.createButtons();
+  const element = make('li', {}, make('div', { class: 'line' }, badge.element, make('strong', {}, title), state, buttons.element), facts, affected, silenced, told, taken);
   return {
     element,
+    /** @param {Alert} alert */
     update(alert) {
-      id = alert.alert_id;
       setAttribute(element, 'data-alert', alert.state);
       setAttribute(element, 'data-key', alert.key);
-      badge.update(alert.severity, SEVERITIES[alert.severity] ?? ['?', alert.severity]);
+      badge.update(alert.severity, lookOf(alert.severity));
       setText(title, alert.title);
-      setAttribute(title, 'href', alertLink(alert, alert.node));
+      setAttribute(title, 'href', linkTo('story', { host: alert.node, alert: alert.alert_id }));
       setText(state, alert.state === 'open' ? `open for ${duration(Date.now() - Date.parse(alert.raised_at))}` : alert.state);
       const context = Object.entries(alert.context ?? {}).map(([name, value]) => `; ${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`);
       const nodes = alert.nodes?.length > 1 ? alert.nodes : [];
@@ -126,9 +118,7 @@ function createAlert(reload) {
       const did = [alert.ack_note, alert.resolution].filter(Boolean).join('; ');
       setText(taken, alert.acknowledged_by ? `Acknowledged by ${alert.acknowledged_by}${did ? `: ${did}` : ''}` : '');
       setHidden(taken, !alert.acknowledged_by);
-      const isOpen = alert.state === 'open';
-      if (!isOpen) setHidden(form, true);
-      setHidden(open, !isOpen || !form.hidden);
+      buttons.update([alert]);
     },
   };
 }

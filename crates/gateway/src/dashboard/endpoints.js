@@ -1,9 +1,9 @@
 // @ts-check
 // Webhooks and on-call services: their state, their waiting messages, and buttons to test and pause them.
 
+import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, count, duration, plural } from './format.js';
-import { createBadge } from './members.js';
 import { getJson, messageOf, postJson } from './node.js';
 
 /**

@@ -1,13 +1,14 @@
 // @ts-check
 // Turns the problems that the node has found (`v1/problems`) into the lines of the overview. Pure functions.
 
+import { linkTo } from './address.js';
 import { count, list, plural } from './format.js';
 
 /**
  * @typedef {{kind: string, subject: string, key: string, severity: string, check: string, words: string, remedy: string,
  *   nodes: string[], since: string | null, alert_id: string | null, acknowledged_by: string | null, silenced: string | null,
  *   follows: string | null}} Problem
- * @typedef {{id: string, level: string, words: string, note: string, since: number | null, section: string, nodes: string[],
+ * @typedef {{id: string, level: string, words: string, note: string, since: number | null, section: string, link: string, nodes: string[],
  *   follows: boolean, problems: Problem[]}} Finding
  */
 
@@ -25,6 +26,15 @@ const SECTIONS = {
   node: 'members', address: 'members', names: 'members', versions: 'members', mtu: 'links', zones: 'members',
   nats: 'members', storage: 'instances', disks: 'instances', messages: 'instances',
 };
+
+/** Checks whose problems are explained by the story of their host, and not by a panel. */
+const OF_HOSTS = ['alerts', 'services', 'members', 'disks'];
+
+/**
+ * The level of the most severe finding, without notes.
+ * @param {Finding[]} all
+ */
+export const worstOf = (all) => ['bad', 'warn'].find((level) => all.some((finding) => finding.level === level));
 
 /** @param {Problem} problem */
 const levelOf = ({ severity }) => LEVELS[severity] ?? 'bad';
@@ -64,13 +74,16 @@ function line(id, problems) {
   const [people, causes, silenced] = [all('acknowledged_by'), all('follows'), all('silenced')];
   const times = problems.flatMap(({ since }) => (since === null ? [] : [Date.parse(since)]));
   const more = others.length > 0 ? ` Likewise ${count(others.length)} more: ${list(others.map(({ subject }) => subject))}.` : '';
+  const section = SECTIONS[first.check] ?? first.check;
+  const [host] = others.length === 0 && OF_HOSTS.includes(first.check) ? first.nodes : [];
   return {
     id,
     level: levelOf(first),
     words: `${sentence(first.words)}${more}`,
     note: `${silenced ? `The alert is ${silenced}. ` : ''}${people ? `Acknowledged by ${people}. ` : ''}${causes ? `Follows from ${causes}. ` : ''}To do: ${sentence(first.remedy)}`,
     since: times.length > 0 ? Math.min(...times) : null,
-    section: SECTIONS[first.check] ?? first.check,
+    section,
+    link: host ? linkTo('story', { host, alert: first.alert_id }) : `#${section}`,
     nodes: problems.flatMap(({ nodes }) => nodes),
     follows: first.follows !== null,
     problems,

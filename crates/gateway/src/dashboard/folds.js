@@ -26,10 +26,9 @@ export class Folds {
       button.addEventListener('click', () => choose(fold, section.hasAttribute('data-folded')));
     }
     document.addEventListener('click', ({ target }) => {
-      const link = target instanceof Element && target.closest('a[href^="#"]');
-      if (link instanceof HTMLAnchorElement) this.open(link.hash.slice(1));
+      // The address does not change if it names the section already.
+      if (target instanceof HTMLAnchorElement) this.open(target.hash.slice(1));
     });
-    this.open(location.hash.slice(1));
   }
 
   /**

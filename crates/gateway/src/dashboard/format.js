@@ -119,3 +119,12 @@ export function list(names, most = 4) {
  * @param {string} one
  */
 export const plural = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
+
+/**
+ * Tags or labels as `dc=fra1 role=web`.
+ * @param {Record<string, string>} tags
+ */
+export const tagsText = (tags = {}) => Object.entries(tags).map(([name, value]) => `${name}=${value}`).join(' ');
+
+/** Sorts `web-2` before `web-10`. */
+export const compareNames = new Intl.Collator('en', { numeric: true }).compare;

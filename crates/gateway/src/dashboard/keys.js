@@ -1,30 +1,26 @@
+// @ts-check
 // Keyboard shortcuts and their list.
 
-import { byId, make } from './dom.js';
+import { byId, dialogById, make } from './dom.js';
 
-const SECTIONS = ['overview', 'members', 'alerts', 'instances', 'tail', 'subscriptions', 'groups', 'endpoints', 'services'];
+const PAGES = ['overview', 'logs', 'metrics', 'messages', 'mesh'];
 
-export function listenToKeys(tail, folds) {
-  const help = byId('help');
-  const go = (id) => {
-    const section = byId(id);
-    folds.open(id);
-    section.scrollIntoView();
-    section.tabIndex = -1;
-    section.focus({ preventScroll: true });
-  };
+/** @param {import('./tail.js').Tail} tail */
+export function listenToKeys(tail) {
+  const help = dialogById('help');
+  /** @type {Record<string, [string | null, () => void]>} */
   const actions = {
     '?': ['show this list', () => help.showModal()],
-    '/': ['edit the pattern of the tail', () => tail.focusFilter()],
+    '/': ['search on this page', focusSearch],
     ' ': ['pause the tail, or resume it', () => tail.togglePause()],
     Escape: ['close the message', () => tail.closeDetail()],
     t: ['switch the theme', () => byId('theme').click()],
   };
-  for (const [index, id] of SECTIONS.entries()) actions[index + 1] = [null, () => go(id)];
+  for (const [index, id] of PAGES.entries()) actions[index + 1] = [null, () => location.assign(`#${id}`)];
 
   const listed = [
     ...Object.entries(actions).filter(([, [words]]) => words !== null).map(([key, [words]]) => [key === ' ' ? 'space' : key, words]),
-    [`1 to ${SECTIONS.length}`, SECTIONS.join(', ')],
+    [`1 to ${PAGES.length}`, PAGES.join(', ')],
     ['↑ ↓ Home End', 'select another message in the tail'],
     ['Enter', 'open the selected message'],
   ];
@@ -33,14 +29,23 @@ export function listenToKeys(tail, folds) {
 
   document.addEventListener('keydown', (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector('dialog[open]')) return;
-    const isTyping = event.target.closest('input, select, textarea');
-    // Space presses the focused button.
-    if (event.key === ' ' && event.target.closest('button, a, input, select, summary')) return;
+    const { target } = event;
+    if (!(target instanceof HTMLElement)) return;
+    const isTyping = target.closest('input, select, textarea');
+    // Space presses the focused button, and scrolls pages without the tail.
+    if (event.key === ' ' && (byId('messages').hidden || target.closest('button, a, input, select, summary'))) return;
     if (isTyping && event.key !== 'Escape') return;
-    if (isTyping) event.target.blur();
+    if (isTyping) target.blur();
     const action = actions[event.key];
     if (!action) return;
     event.preventDefault();
     action[1]();
   });
+}
+
+function focusSearch() {
+  const field = document.querySelector('.page:not([hidden]) [data-search]');
+  if (!(field instanceof HTMLInputElement)) return;
+  field.focus();
+  field.select();
 }

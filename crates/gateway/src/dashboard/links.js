@@ -1,9 +1,10 @@
 // @ts-check
 // The table of the links of one member, with their lanes and the epochs of its peers.
 
+import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural, roundTrip } from './format.js';
-import { MAX_DRAWN, carriedWords, createBadge } from './members.js';
+import { MAX_DRAWN, carriedWords } from './members.js';
 
 /**
  * @import {LaneRates, Mesh, NodeView} from './mesh.js'

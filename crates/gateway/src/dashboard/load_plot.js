@@ -14,7 +14,7 @@ const MISSED_INTERVALS = 2.5;
 const MAX_EMPTY = 0.2;
 
 const plot = new Plot();
-byId('story-load').append(plot.element);
+byId('story-load').before(plot.element);
 
 /**
  * @param {Sample[]} samples oldest first

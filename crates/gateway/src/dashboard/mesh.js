@@ -1,6 +1,7 @@
 // @ts-check
 // Model of the mesh: the latest snapshot of each node, and the rates computed from two of them.
 
+import { compareNames } from './format.js';
 import { absentOf } from './lives.js';
 import { Series, sums } from './series.js';
 
@@ -33,7 +34,6 @@ const GROUP_COUNTS = /** @type {const} */ (['pending', 'unacknowledged', 'acknow
 const countedIn = (row) => RATES.reduce((sum, name) => sum + row[name], 0);
 /** Key for the totals of all instances. */
 const ALL = '*';
-const COLLATOR = new Intl.Collator('en', { numeric: true });
 
 /** @param {Traffic} row */
 export const totalDropped = (row) => Object.values(row.dropped).reduce((sum, number) => sum + number, 0);
@@ -291,7 +291,7 @@ export class Mesh {
     /** @param {NodeView} node */
     const isExcused = ({ name, state }) => (state === 'suspect' || state === 'down') && this.lives.get(name)?.ephemeral;
     const members = [...this.nodes.values()].filter((node) => !isExcused(node));
-    this.#listed = members.sort((a, b) => rank(a) - rank(b) || COLLATOR.compare(a.name, b.name));
+    this.#listed = members.sort((a, b) => rank(a) - rank(b) || compareNames(a.name, b.name));
     this.#absent = absentOf(this.lives.values(), this.viewerSnapshot()?.zone, new Set(members.map(({ name }) => name)));
     this.#reporting = this.#listed.filter(hasSnapshot).filter((node) => this.isUp(node) && !this.isSilent(node));
     this.#links.clear();
@@ -412,7 +412,7 @@ export function groupTotals(nodes) {
       if (metrics.retention_used !== null) sum.retentionUsed = Math.max(sum.retentionUsed ?? 0, metrics.retention_used);
     }
   }
-  return [...groups.values()].sort((a, b) => COLLATOR.compare(a.name, b.name));
+  return [...groups.values()].sort((a, b) => compareNames(a.name, b.name));
 }
 
 /**

@@ -1,6 +1,7 @@
 // @ts-check
-// Asks the mesh for the past of a host, and notes what is missing in the answers.
+// Asks the mesh for the past of a host or for logs, and notes what is missing in the answers.
 
+import { queryOf } from './address.js';
 import { EventStream } from './event_stream.js';
 import { clock, list } from './format.js';
 import { CAUSES } from './gaps.js';
@@ -9,8 +10,7 @@ import { alertReader, hasText, healthReader, lifeReader, readLog } from './timel
 /**
  * @typedef {import('./timeline.js').Line} Line
  * @typedef {import('./timeline.js').Reader} Reader
- * @typedef {{host: string, since: number, until: number, text: string, severity: string}} Question
- * @typedef {{name: string, patterns: string[], filters: Record<string, string>, last: number, read: Reader}} Part
+ * @typedef {{name: string, patterns: string[], filters: import('./address.js').Query, last: number, read: Reader}} Part
  */
 
 /** The newest lines of each part that are shown. */
@@ -19,51 +19,67 @@ const MAX_LINES = 500;
 const MAX_MESSAGES = 25_000;
 /** The node may search for long without a match. */
 const SILENCE_MS = 60_000;
+/** Stands for the nodes in a sentence on what is missing, so that many nodes share one sentence. */
+const NAMES = '{names}';
+
+/**
+ * @param {import('./address.js').Query} filters
+ * @returns {Part}
+ */
+export const logsPart = (filters) => ({ name: 'logs', patterns: ['logging/*'], filters: { ...filters, records: 'true', own_time: 'true' }, last: MAX_LINES, read: readLog });
+
+/**
+ * @param {{host: string, text?: string, severity?: string}} selection
+ * @param {Map<string, string>} titles the known alerts of the host, by id
+ * @param {import('./load_plot.js').Sample[]} samples gets the reports of the load
+ * @returns {Part[]}
+ */
+export function storyParts({ host, text = '', severity }, titles, samples) {
+  /** @type {Reader} */
+  const sample = ({ event, payload, timestamp }) => {
+    if (event === 'node_health_updated' && payload?.node === host) samples.push({ at: Date.parse(timestamp), cpu: payload.cpu_usage, memory: payload.memory_usage });
+    return [];
+  };
+  /** @type {(read: Reader) => Reader} */
+  const searched = (read) => (message) => read(message).filter((line) => hasText(line, text));
+  const last = MAX_MESSAGES;
+  return [
+    logsPart({ host, text, severity }),
+    // Other nodes announce the loss of a host, send its pages and take acknowledgements.
+    { name: 'alerts', patterns: ['alerts/*'], filters: {}, last, read: searched(alertReader(host, titles)) },
+    { name: 'stops', patterns: ['lifecycle/node_lifecycle', 'lifecycle/process_lifecycle'], filters: { origin: host }, last, read: searched(lifeReader(host)) },
+    { name: 'load', patterns: ['health/cluster:health'], filters: { host }, last, read: sample },
+    { name: 'health', patterns: ['health/*'], filters: { host }, last, read: searched(healthReader(host)) },
+  ];
+}
 
 export class Past {
   /** @type {Line[]} newest first */
   lines = [];
-  /** @type {import('./load_plot.js').Sample[]} */
-  samples = [];
   /** @type {number | null} the time before which some part is not shown, because it is too long */
   cutAt = null;
   isLoading = true;
-  /** @type {Map<string, Set<string>>} the names of the parts, by what they lack */
+  /** @type {Map<string, {parts: Set<string>, names: Set<string>}>} by the words for what is missing */
   #missing = new Map();
   /** @type {EventStream | null} */
   #stream = null;
   #isClosed = false;
 
-  /** @param {Question} question */
-  constructor(question) {
-    this.question = question;
+  /** @param {import('./address.js').Period} period */
+  constructor(period) {
+    this.period = period;
   }
 
   /**
    * Loads one part after the other, since a browser has only six connections to a node.
-   * @param {Map<string, string>} titles the known alerts of the host, by id
+   * @param {Part[]} parts
    * @param {() => void} onPart
    */
-  async load(titles, onPart) {
-    const { host, text, severity } = this.question;
-    /** @type {Reader} */
-    const sample = ({ event, payload, timestamp }) => {
-      if (event === 'node_health_updated' && payload?.node === host) this.samples.push({ at: Date.parse(timestamp), cpu: payload.cpu_usage, memory: payload.memory_usage });
-      return [];
-    };
-    const last = MAX_MESSAGES;
-    /** @type {Part[]} */
-    const parts = [
-      { name: 'logs', patterns: ['logging/*'], filters: { host, text, severity, records: 'true', own_time: 'true' }, last: MAX_LINES, read: readLog },
-      // Other nodes announce the loss of a host, send its pages and take acknowledgements.
-      { name: 'alerts', patterns: ['alerts/*'], filters: {}, last, read: alertReader(host, titles) },
-      { name: 'stops', patterns: ['lifecycle/node_lifecycle', 'lifecycle/process_lifecycle'], filters: { origin: host }, last, read: lifeReader(host) },
-      { name: 'load', patterns: ['health/cluster:health'], filters: { host }, last, read: sample },
-      { name: 'health', patterns: ['health/*'], filters: { host }, last, read: healthReader(host) },
-    ];
+  async load(parts, onPart) {
+    if (this.period.since >= this.period.until) return;
     for (const part of parts) {
       if (this.#isClosed) return;
-      const lines = (await this.#replay(part)).filter((line) => 'text' in part.filters || hasText(line, text)).reverse();
+      const lines = (await this.#replay(part)).reverse();
       if (lines.length > MAX_LINES) this.#cut(part, lines[MAX_LINES - 1].at);
       this.lines = [...this.lines, ...lines.slice(0, MAX_LINES)].sort((a, b) => b.at - a.at);
       this.isLoading = part !== parts.at(-1);
@@ -78,7 +94,7 @@ export class Past {
 
   /** What is missing, each cause once. */
   missing() {
-    return [...this.#missing].map(([words, parts]) => `${words} (${list([...parts], parts.size)}).`);
+    return [...this.#missing].map(([words, { parts, names }]) => `${words.replace(NAMES, () => list([...names]))} (${list([...parts], parts.size)}).`);
   }
 
   /**
@@ -86,10 +102,8 @@ export class Past {
    * @returns {Promise<Line[]>} oldest first
    */
   #replay(part) {
-    const [since, until] = [this.question.since, this.question.until].map((at) => new Date(at).toISOString());
-    const query = new URLSearchParams({ from: `time:${since}`, until, last: String(part.last), format: 'sse' });
-    for (const pattern of part.patterns) query.append('pattern', pattern);
-    for (const [name, value] of Object.entries(part.filters)) if (value !== '') query.append(name, value);
+    const { since, until } = this.period;
+    const query = queryOf({ from: `time:${new Date(since).toISOString()}`, until, last: String(part.last), format: 'sse', pattern: part.patterns, ...part.filters });
     /** @type {Line[]} */
     const lines = [];
     let [seen, oldest] = [0, Infinity];
@@ -99,7 +113,7 @@ export class Past {
         if (seen >= part.last) this.#cut(part, oldest);
         resolve(lines);
       };
-      this.#stream = new EventStream(`v1/subscribe?${query.toString().replaceAll('+', '%20')}`, {
+      this.#stream = new EventStream(`v1/subscribe?${query}`, {
         silenceMs: SILENCE_MS,
         onState: (state, words) => {
           if (state === 'open') return;
@@ -112,7 +126,7 @@ export class Past {
             lines.push(...part.read(data));
           }
           const lack = lackOf(data);
-          if (lack !== null) this.#lacks(part, lack);
+          if (lack !== null) this.#lacks(part, ...lack);
           if (name === 'live') end();
         },
       });
@@ -131,18 +145,25 @@ export class Past {
   /**
    * @param {Part} part
    * @param {string} words
+   * @param {string[]} names the nodes or zones that the words are about
    */
-  #lacks({ name }, words) {
-    this.#missing.set(words, (this.#missing.get(words) ?? new Set()).add(name));
+  #lacks(part, words, names = []) {
+    const lack = this.#missing.get(words) ?? { parts: new Set(), names: new Set() };
+    lack.parts.add(part.name);
+    for (const name of names) lack.names.add(name);
+    this.#missing.set(words, lack);
   }
 }
 
 /**
  * What an event of a replay says is missing.
- * @param {{gap?: {node: string, cause: string}, epoch_ended?: {node: string, tail_unknown: boolean}, live?: {incomplete: string[]}}} event
+ * @param {{gap?: {node: string, cause: string}, epoch_ended?: {node: string, tail_unknown: boolean}, live?: {incomplete: string[]},
+ *   subscribed?: {unreached_zones?: string[]}}} event
+ * @returns {[string, string[]] | null}
  */
-function lackOf({ gap, epoch_ended: ended, live }) {
-  if (gap) return `Messages of ${gap.node} are missing: ${CAUSES[gap.cause] ?? gap.cause}`;
-  if (ended?.tail_unknown) return `The last messages of ${ended.node} before a crash or stop may be missing`;
-  return live?.incomplete.length ? `No answer from ${list(live.incomplete)}, which may have more` : null;
+function lackOf({ gap, epoch_ended: ended, live, subscribed }) {
+  if (subscribed?.unreached_zones?.length) return [`Zones that this node does not reach were not searched: ${NAMES}`, subscribed.unreached_zones];
+  if (gap) return [`Messages of ${NAMES} are missing: ${CAUSES[gap.cause] ?? gap.cause}`, [gap.node]];
+  if (ended?.tail_unknown) return [`The last messages of ${NAMES} before a crash or stop may be missing`, [ended.node]];
+  return live?.incomplete.length ? [`No answer from ${NAMES}, which may have more`, live.incomplete] : null;
 }

@@ -86,9 +86,9 @@ function createCurve({ colour, points }, x, y) {
   }
   const drawn = runs.filter((run) => run.length > 0);
   const band = drawn.map((run) => `M${[...run.map(([, low]) => low), ...run.map(([, , high]) => high).reverse()].join('L')}z`);
-  // `h0` draws a single value as a dot.
-  const line = drawn.map((run) => `M${run.map(([value]) => value).join('L')}h0`);
-  return makeSvg('g', { 'data-series': colour }, makeSvg('path', { class: 'band', d: band.join('') }), makeSvg('path', { class: 'curve', d: line.join('') }));
+  const curve = drawn.map((run) => `M${run.map(([value]) => value).join('L')}`);
+  const dots = drawn.filter((run) => run.length === 1).map(([[value]]) => `M${value}h0`);
+  return makeSvg('g', { 'data-series': colour }, ...Object.entries({ band, curve, dots }).map(([name, steps]) => makeSvg('path', { class: name, d: steps.join('') })));
 }
 
 /**

@@ -77,7 +77,7 @@ export class Processes {
   /** @returns {boolean} whether a run is stuck, or a process has a problem */
   show() {
     // Most meshes have none.
-    for (const id of ['processes', 'processes-link']) setHidden(byId(id), this.known.length === 0);
+    setHidden(byId('processes'), this.known.length === 0);
     this.#rows.show(this.known, ({ process }) => process);
     const stuck = this.known.reduce((sum, process) => sum + (process.stuck ?? 0), 0);
     const words = `${plural(this.known.length, 'process', 'processes')}${stuck > 0 ? `; ${plural(stuck, 'run waits', 'runs wait')} for a person` : ''}.`;

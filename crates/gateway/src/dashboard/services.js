@@ -1,9 +1,10 @@
 // @ts-check
-// The services of the mesh: a row for each, which opens to its hosts. Also asks for the tags and the load of the hosts.
+// The services of the mesh: a row for each, which opens to its hosts.
 
+import { linkTo } from './address.js';
+import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
-import { clock, count, list, plural } from './format.js';
-import { createBadge, tagsText } from './members.js';
+import { clock, count, list, plural, tagsText } from './format.js';
 import { getJson, messageOf } from './node.js';
 
 /**
@@ -11,7 +12,6 @@ import { getJson, messageOf } from './node.js';
  * @typedef {{node: string, reporting_node: string, status: Status, since: string | null, last_report: string | null,
  *   details?: Record<string, unknown>, tags?: Record<string, string>}} Host
  * @typedef {{service: string, status: Status, hosts: Host[]} & Record<Status, number>} Service
- * @typedef {{tags: Record<string, string>, cpu_percent: number | null, memory_percent: number | null}} HostInfo
  */
 
 /**
@@ -29,8 +29,6 @@ export class Services {
    * @type {Service[]}
    */
   known = [];
-  /** @type {Record<string, HostInfo>} */
-  hosts = {};
   /** @type {string[]} */
   #missing = [];
   /**
@@ -56,9 +54,9 @@ export class Services {
     if (this.#isLoading) return;
     this.#isLoading = true;
     try {
-      const [{ services, missing, joining = false }, { hosts }] = await Promise.all([getJson('v1/services?brief'), getJson('v1/hosts'), this.#loadOpened()]);
+      const [{ services, missing, joining = false }] = await Promise.all([getJson('v1/services?brief'), this.#loadOpened()]);
       this.known = services.sort((/** @type {Service} */ a, /** @type {Service} */ b) => RANKS.indexOf(b.status) - RANKS.indexOf(a.status));
-      [this.hosts, this.#missing, this.#isJoining, this.#error] = [hosts, missing, joining, null];
+      [this.#missing, this.#isJoining, this.#error] = [missing, joining, null];
     } catch (err) {
       this.#error = messageOf(err);
     }
@@ -88,7 +86,6 @@ export class Services {
     this.#invalidate();
   }
 
-  /** @returns {boolean} whether there are services */
   show() {
     const opened = this.#opened;
     this.#rows.show(this.known.map((service) => ({ ...service, isOpen: service.service === opened?.name })), ({ service }) => service);
@@ -107,7 +104,6 @@ export class Services {
     if (this.#missing.length > 0) words += ` No answer from ${list(this.#missing)}.`;
     if (this.#isJoining) words += ' This node has not joined its mesh yet, and may not know all hosts.';
     setText(byId('services-note'), this.#error === null ? words : `Cannot load services: ${this.#error}`);
-    return this.known.length > 0;
   }
 }
 
@@ -156,6 +152,7 @@ function createService(onOpen) {
 function createHost() {
   const { element, cells } = tableRow(['State', 'Node', 'Since', 'Last report', 'Tags', 'Details']);
   const [state, name, since, last, tags, details] = cells;
+  const link = name.appendChild(make('a'));
   const badge = createBadge();
   state.append(badge.element);
   return {
@@ -163,7 +160,8 @@ function createHost() {
     /** @param {Host} host */
     update(host) {
       showStatus(badge, host.status);
-      setText(name, host.node);
+      setText(link, host.node);
+      setAttribute(link, 'href', linkTo('story', { host: host.reporting_node }));
       setText(since, host.since === null ? '–' : clock(host.since));
       setText(last, host.last_report === null ? '–' : clock(host.last_report));
       setText(tags, tagsText(host.tags));

@@ -1,9 +1,10 @@
 // @ts-check
 // Silences: their list, the buttons that end them, and the form that makes one.
 
-import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { createBadge } from './badge.js';
+import { Children, bodyOf, byId, elementById, inputById, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { onSubmit, openForm } from './form_dialog.js';
 import { clock, plural } from './format.js';
-import { createBadge } from './members.js';
 import { getJson, messageOf, postJson, request } from './node.js';
 
 /**
@@ -30,10 +31,19 @@ export class Silences {
   constructor(invalidate, onChange) {
     this.#invalidate = invalidate;
     this.#onChange = onChange;
-    byId('silence-form').addEventListener('submit', (event) => {
-      event.preventDefault();
-      this.#change('Silenced', () => postJson('v1/silences', wanted()));
-    });
+    byId('silence-new').addEventListener('click', () => this.ask({}));
+    byId('notice-close').addEventListener('click', () => setHidden(byId('notice'), true));
+    onSubmit('silence', 'Not silenced', async () => this.#changed('Silenced', await postJson('v1/silences', wanted())));
+  }
+
+  /**
+   * Opens the form for a new silence.
+   * @param {{hosts?: string[], keys?: string[]}} select
+   */
+  ask({ hosts = [], keys = [] }) {
+    openForm('silence');
+    inputById('silence-hosts').value = hosts.join(', ');
+    keysField().value = keys.join('\n');
   }
 
   async load() {
@@ -57,35 +67,37 @@ export class Silences {
   }
 
   /** @param {string} id */
-  #end(id) {
-    const options = { method: 'DELETE', asksIfDenied: true };
-    this.#change('Ended', async () => (await request(`v1/silences/${encodeURIComponent(id)}`, options)).json());
+  async #end(id) {
+    try {
+      const response = await request(`v1/silences/${encodeURIComponent(id)}`, { method: 'DELETE' });
+      this.#changed('Ended', await response.json());
+    } catch (err) {
+      answer(`Not ended: ${messageOf(err)}`, true);
+    }
   }
 
   /**
    * @param {string} done
-   * @param {() => Promise<{select: Selector, warnings: string[]}>} send
+   * @param {{select: Selector, warnings: string[]}} silence
    */
-  async #change(done, send) {
-    try {
-      const { select, warnings } = await send();
-      answer([`${done}: ${selection(select)}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' '), warnings.length > 0);
-    } catch (err) {
-      answer(`Not ${done.toLowerCase()}: ${messageOf(err)}`, true);
-    }
+  #changed(done, { select, warnings }) {
+    answer([`${done}: ${selection(select)}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' '), warnings.length > 0);
     this.load();
     this.#onChange();
   }
 }
 
-/** The request for the silence in the form. A key may have commas. */
+/** Has a key in each line, since a key may have commas. */
+const keysField = () => elementById('silence-keys', HTMLTextAreaElement);
+
+/** The request for the silence in the form. */
 function wanted() {
   /** @param {string} name */
-  const text = (name) => /** @type {HTMLInputElement} */ (byId(`silence-${name}`)).value.trim();
+  const text = (name) => inputById(`silence-${name}`).value.trim();
   /** @param {string} name */
   const values = (name) => (text(name) === '' ? [] : text(name).split(',').map((value) => value.trim()));
   return {
-    select: { services: values('services'), hosts: values('hosts'), tags: values('tags'), keys: [text('key')].filter(Boolean) },
+    select: { services: values('services'), hosts: values('hosts'), tags: values('tags'), keys: keysField().value.split('\n').map((key) => key.trim()).filter(Boolean) },
     for: text('for'),
     reason: text('reason'),
     starts_at: text('from') === '' ? null : new Date(text('from')).toISOString(),
@@ -97,8 +109,9 @@ function wanted() {
  * @param {boolean} isProblem
  */
 function answer(words, isProblem) {
-  setText(byId('silence-answer'), words);
-  setAttribute(byId('silence-answer'), 'class', isProblem ? 'error' : 'muted');
+  setHidden(byId('notice'), false);
+  setText(byId('notice-words'), words);
+  setAttribute(byId('notice-words'), 'class', isProblem && 'error');
 }
 
 /**
@@ -111,7 +124,7 @@ const selection = (select) => Object.entries(select).flatMap(([field, values]) =
 function createSilence(end) {
   const { element, cells } = tableRow(['State', 'Silence', 'Selects', 'From', 'Until', 'By', 'Reason', 'Actions']);
   const badge = createBadge();
-  const button = make('button', { type: 'button', title: 'What still fails pages then' }, 'End');
+  const button = make('button', { type: 'button', 'data-needs': 'silence', title: 'What still fails pages then' }, 'End');
   cells[0].append(badge.element);
   cells[7].append(button);
   button.addEventListener('click', () => end(element.dataset.silence ?? ''));

@@ -2,9 +2,9 @@
 // The subscriptions of this node with their buffers, those of its peers, and the health of the subscriptions of stores
 // with their breakers.
 
+import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural } from './format.js';
-import { createBadge } from './members.js';
 import { getJson, messageOf } from './node.js';
 
 /**

@@ -59,6 +59,7 @@ export class Tail {
   #rows;
   #detail;
   #hiding = 0;
+  #isShown = false;
   #isWithoutPrivate = false;
   #frame = 0;
   /** Scroll position, height of the list and of a row. Cached, since reading them while drawing would force a layout. */
@@ -84,7 +85,6 @@ export class Tail {
     });
     this.#prepareTools();
     new ResizeObserver(() => this.#onResize()).observe(this.#list);
-    this.#listen();
   }
 
   #prepareTools() {
@@ -199,11 +199,6 @@ export class Tail {
     this.#redraw();
   }
 
-  focusFilter() {
-    inputById('tail-pattern').focus();
-    inputById('tail-pattern').select();
-  }
-
   closeDetail() {
     this.#detail.close();
   }
@@ -275,12 +270,21 @@ export class Tail {
     this.#frame = requestAnimationFrame(() => this.#showRows());
   }
 
+  /**
+   * The tail subscribes only while its page is shown, since all nodes send it their messages.
+   * @param {boolean} isShown
+   */
+  setShown(isShown) {
+    this.#isShown = isShown;
+    this.#onVisibility();
+  }
+
   #onVisibility() {
     clearTimeout(this.#hiding);
-    if (document.hidden) {
+    if (document.hidden || !this.#isShown) {
       this.#hiding = setTimeout(() => this.#stream?.close(), HIDDEN_MS);
-    } else if (this.#stream?.isClosed) {
-      this.#listen(this.#stream.lastEventId);
+    } else if (this.#stream?.isClosed ?? true) {
+      this.#listen(this.#stream?.lastEventId);
     }
   }
 

@@ -4,7 +4,8 @@
 /**
  * @typedef {{id: string, event: string, timestamp: string, originating_node: string, reporting_node: string, payload: any,
  *   record?: {text: string, level: string | null, program: string | null, time?: string, matched?: string}}} Message
- * @typedef {{at: number, kind: string, level: string, source: string, words: string, alert?: string}} Line
+ * @typedef {{at: number, kind: string, host: string, node: string, level: string, source: string, words: string, alert?: string}} Line
+ *   `host` is its origin, and `node` has published it
  * @typedef {(message: Message) => Line[]} Reader takes the messages of one replay, oldest first
  */
 
@@ -38,8 +39,8 @@ const after = (detail) => (detail ? `: ${textOf(detail)}` : '');
  * @param {{level: unknown, source: unknown, words: unknown, alert?: string}} about
  * @returns {Line}
  */
-const line = ({ timestamp, record }, kind, { level, source, words, alert }) => (
-  { at: Date.parse(record?.time ?? timestamp), kind, level: textOf(level), source: textOf(source), words: textOf(words), alert }
+const line = ({ timestamp, record, originating_node: host, reporting_node: node }, kind, { level, source, words, alert }) => (
+  { at: Date.parse(record?.time ?? timestamp), kind, host, node, level: textOf(level), source: textOf(source), words: textOf(words), alert }
 );
 
 /** @type {Reader} */

@@ -37,6 +37,7 @@ export async function currentToken() {
   return token;
 }
 
+export const isAsking = () => asking !== null;
 export const isSignedIn = () => token !== null;
 export const isRemembered = () => token !== null && readStorage('localStorage', KEY) === token;
 

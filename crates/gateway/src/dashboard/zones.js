@@ -1,9 +1,9 @@
 // @ts-check
 // The table of the other zones.
 
+import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, setText, tableRow } from './dom.js';
 import { count, duration, roundTrip } from './format.js';
-import { createBadge } from './members.js';
 import { otherZones } from './mesh.js';
 
 /**

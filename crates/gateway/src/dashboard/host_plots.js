@@ -1,0 +1,94 @@
+// @ts-check
+// The plots in the story of a host: one for each name of its series.
+
+import { linkTo } from './address.js';
+import { byId, make, setHidden, setText } from './dom.js';
+import { amount, count } from './format.js';
+import { messageOf } from './node.js';
+import { Plot } from './plot.js';
+import { CPU, MEMORY, getTrends, labelOf, namesOf, plotOf, titleOf } from './trends.js';
+
+/**
+ * @import {Trends} from './trends.js'
+ * @typedef {import('./address.js').Period & {host: string, marks: import('./plot.js').Mark[], first: unknown[]}} Wanted
+ *   `first` has the names of the series that alerts of the host are about
+ */
+
+/** With the plot of the load, these fill one row, so that the timeline begins on the first screen. */
+const FIRST_PLOTS = 2;
+/** The plots that each click adds. */
+const MORE_PLOTS = 24;
+/** The curves of one plot, and those that its legend names. */
+const MAX_CURVES = 50;
+const MAX_NAMED = 3;
+
+export class HostPlots {
+  /** @type {Wanted | null} */
+  #wanted = null;
+  /** @type {Trends | null} */
+  #trends = null;
+  #shown = FIRST_PLOTS;
+  /** Counts requests, so that a late answer to an earlier request is dropped. */
+  #requests = 0;
+
+  constructor() {
+    byId('story-plots-more').addEventListener('click', () => {
+      this.#shown += MORE_PLOTS;
+      this.#draw();
+    });
+  }
+
+  /** @param {Wanted} wanted */
+  async load(wanted) {
+    const { host, since, until } = wanted;
+    if (this.#wanted?.host !== host) this.#shown = FIRST_PLOTS;
+    this.#wanted = wanted;
+    this.clear();
+    const request = this.#requests;
+    try {
+      const trends = await getTrends({ hosts: host, since, until });
+      if (request === this.#requests) this.#trends = trends;
+      this.#draw();
+    } catch (err) {
+      if (request === this.#requests) setText(byId('story-plots-note'), `Cannot load the series: ${messageOf(err)}`);
+    }
+  }
+
+  clear() {
+    this.#requests += 1;
+    this.#trends = null;
+    byId('story-series').replaceChildren();
+    setText(byId('story-plots-note'), '');
+    setHidden(byId('story-plots-more'), true);
+  }
+
+  #draw() {
+    const [wanted, trends] = [this.#wanted, this.#trends];
+    if (wanted === null || trends === null) return;
+    // The plot of the load has CPU and memory already.
+    /** @param {string} name */
+    const rank = (name) => (wanted.first.includes(name) ? -1 : Number(name === CPU || name === MEMORY));
+    const names = namesOf(trends.series).sort((a, b) => rank(a) - rank(b));
+    byId('story-series').replaceChildren(...names.slice(0, this.#shown).map((name) => createFigure(trends, name, wanted)));
+    setHidden(byId('story-plots-more'), names.length <= this.#shown);
+    setText(byId('story-plots-more'), `More plots (${count(names.length - this.#shown)})`);
+    setText(byId('story-plots-note'), trends.notes.join(' '));
+  }
+}
+
+/**
+ * @param {Trends} trends
+ * @param {string} name
+ * @param {Wanted} wanted
+ */
+function createFigure(trends, name, { since, until, marks }) {
+  const { curves, limits, unit } = plotOf(trends, name);
+  const plot = new Plot();
+  plot.draw({ since, until, marks, curves: curves.slice(0, MAX_CURVES), limits, unit });
+  const title = make('a', { href: linkTo('metrics', { name, since, until }), title: 'Compare with other hosts' }, titleOf(name));
+  const legend = [...curves].sort((a, b) => b.highest - a.highest).slice(0, MAX_NAMED).map(({ series, colour, highest }) => (
+    make('span', {}, make('i', { class: 'swatch', 'data-series': colour }), `${labelOf(series)} `, make('b', {}, `up to ${amount(highest, series.unit)}`))
+  ));
+  const more = curves.length > MAX_NAMED ? `and ${count(curves.length - MAX_NAMED)} more` : null;
+  return make('figure', { 'data-name': name }, make('h3', {}, title), plot.element, make('figcaption', { class: 'legend' }, ...legend, more));
+}

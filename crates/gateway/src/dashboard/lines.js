@@ -1,0 +1,42 @@
+// @ts-check
+// The table of a story or of a search of logs, with what is missing in it.
+
+import { linkTo, periodAround } from './address.js';
+import { createBadge, lookOf } from './badge.js';
+import { bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { clock, exactClock, plural } from './format.js';
+import { EMPTY_PERIOD } from './selection_form.js';
+
+/**
+ * @param {'story' | 'logs'} page
+ * @param {import('./past.js').Past} past
+ * @param {import('./address.js').Selection} selection
+ */
+export function showLines(page, past, selection) {
+  const { lines, cutAt, period: { since, until } } = past;
+  bodyOf(`${page}-table`).replaceChildren(...lines.map((line) => createLine(page, line, selection.alert)));
+  setHidden(byId(`${page}-table`), lines.length === 0);
+  const words = past.isLoading ? 'Loading…' : `${plural(lines.length, 'line')} up to ${clock(until)}, newest first.`;
+  setText(byId(`${page}-note`), since < until ? words : EMPTY_PERIOD);
+  setText(byId(`${page}-missing`), past.missing().join(' '));
+  setAttribute(byId(`${page}-link`), 'href', linkTo(page, { ...selection, since, until }));
+  setHidden(byId(`${page}-earlier`), cutAt === null);
+  // The cut may lie among the messages of one millisecond, so that millisecond is read again, but only once.
+  setAttribute(byId(`${page}-earlier`), 'href', cutAt && linkTo(page, { ...selection, since, until: Math.min(cutAt + 1, until - 1) }));
+}
+
+/**
+ * @param {'story' | 'logs'} page
+ * @param {import('./timeline.js').Line} line
+ * @param {string | undefined} chosen the id of an alert
+ */
+function createLine(page, { at, kind, host, node, level, source, words, alert }, chosen) {
+  const { element, cells } = tableRow(['Time', page === 'story' ? 'Kind' : 'Host', 'Level', 'Source', 'Text']);
+  const badge = createBadge();
+  badge.update(level === 'good' ? 'healthy' : level, lookOf(level));
+  const about = page === 'story' ? kind : make('a', { href: linkTo('story', { host: node, ...periodAround(at) }) }, host);
+  [exactClock(at), about, badge.element, source, words].forEach((content, index) => cells[index].append(content));
+  setAttribute(element, 'data-kind', kind);
+  setAttribute(element, 'aria-selected', alert !== undefined && alert === chosen && 'true');
+  return element;
+}

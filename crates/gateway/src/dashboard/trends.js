@@ -1,0 +1,133 @@
+// @ts-check
+// Asks for series and thresholds, and turns them into the curves and limits of a plot.
+
+import { queryOf } from './address.js';
+import { compareNames, list, tagsText } from './format.js';
+import { getJson, messageOf } from './node.js';
+
+/**
+ * @import {Limit} from './plot.js'
+ * @typedef {(number | null)[]} Values one for each step; null is a hole
+ * @typedef {{name: string, component: string, host: string, reporting_node: string, labels: Record<string, string>, unit: string,
+ *   value: number | null, last_report: string | null, min?: Values, mean?: Values, max?: Values}} Series
+ * @typedef {{series: Series[], now: string, from?: string, step_s?: number, missing: string[], too_old: string[],
+ *   withheld?: boolean, truncated?: boolean, joining?: boolean}} Answer
+ * @typedef {{id: string, metric_name: string, component?: string, labels?: Record<string, string>, kind: 'min' | 'max',
+ *   warning?: number, critical?: number, enabled: boolean, scope: 'node' | 'mesh'}} Threshold
+ * @typedef {Answer & {thresholds: Threshold[], viewer: string, notes: string[]}} Trends `notes` say what is missing
+ * @typedef {import('./plot.js').Curve & {series: Series, lowest: number, highest: number, limits: Limit[]}} Course
+ */
+
+export const CPU = 'bellwether.cpu_percent';
+export const MEMORY = 'bellwether.memory_percent';
+
+/** The series that each node keeps about its host, in the order in which they are shown. */
+const TITLES = new Map([
+  [CPU, 'CPU'],
+  [MEMORY, 'Memory'],
+  ['bellwether.disk_percent', 'Disks'],
+  ['bellwether.log_errors', 'Logged errors'],
+  ['bellwether.check_duration', 'Duration of checks'],
+  ['bellwether.network_received', 'Network, received'],
+  ['bellwether.network_sent', 'Network, sent'],
+]);
+/** The style sheet has this many colours. Further curves are grey. */
+const COLOURS = 6;
+/** The most steps of a curve. The band around it still shows each peak. */
+const MAX_POINTS = 340;
+
+/** @param {string} name */
+export const titleOf = (name) => TITLES.get(name) ?? name;
+
+/**
+ * The names of some series: those about the host first, and last the round trips, of which there is one for each peer.
+ * @param {Series[]} series
+ */
+export function namesOf(series) {
+  const names = new Set(series.map(({ name }) => name));
+  /** @param {string} name */
+  const rank = (name) => Number(name.startsWith('round_trip:'));
+  const others = [...names].filter((name) => !TITLES.has(name)).sort((a, b) => rank(a) - rank(b) || compareNames(a, b));
+  return [...[...TITLES.keys()].filter((name) => names.has(name)), ...others];
+}
+
+/**
+ * @param {import('./address.js').Query} query
+ * @returns {Promise<Answer>}
+ */
+export const getSeries = (query) => getJson(`v1/series?${queryOf(query)}`);
+
+/**
+ * The courses of some series in a period, with the thresholds that this node knows.
+ * @param {import('./address.js').Query} query
+ * @returns {Promise<Trends>}
+ */
+export async function getTrends(query) {
+  /** @type {string[]} */
+  const notes = [];
+  const thresholds = Promise.all([getJson('v1/thresholds?status=true'), getJson('v1/members')]).catch((err) => {
+    notes.push(`Cannot load thresholds: ${messageOf(err)}.`);
+    return null;
+  });
+  const answer = await getSeries({ ...query, points: String(MAX_POINTS) });
+  /** @type {[Threshold[], import('./snapshots.js').Member[]]} */
+  const [known, members] = (await thresholds) ?? [[], []];
+  if (answer.missing.length > 0) notes.push(`No answer from ${list(answer.missing)}: only values that other hosts have copied are shown.`);
+  if (answer.too_old.length > 0) notes.push(`The version of ${list(answer.too_old)} keeps no series.`);
+  if (answer.withheld) notes.push('Series that you may not see are left out.');
+  if (answer.truncated) notes.push('There are too many series to show all.');
+  if (answer.joining) notes.push('This node has not joined its mesh yet, and may not know all hosts.');
+  return { ...answer, thresholds: known, viewer: members.find(({ state }) => state === 'self')?.node ?? '', notes };
+}
+
+/**
+ * What tells a series from others of its name and host.
+ * @param {Series} series
+ */
+export const labelOf = ({ name, component, labels }) => (TITLES.has(name) ? Object.values(labels).join(' ') : `${component} ${tagsText(labels)}`.trim());
+
+/**
+ * The curves and limits for a name. The highest curves come first, or the lowest if a threshold guards against low values.
+ * @param {Trends} trends
+ * @param {string} name
+ */
+export function plotOf(trends, name) {
+  const [from, step] = [Date.parse(trends.from ?? ''), (trends.step_s ?? 0) * 1000];
+  const thresholds = trends.thresholds.filter((threshold) => threshold.enabled && threshold.metric_name === name);
+  /** @type {Course[]} */
+  const curves = trends.series.filter((series) => series.name === name).map((series) => {
+    const { min = [], mean = [], max = [] } = series;
+    return {
+      series,
+      name: `${series.host} ${labelOf(series)}`.trim(),
+      colour: 'other',
+      points: mean.map((value, index) => ({ at: from + (index + 0.5) * step, value, low: min[index], high: max[index] })),
+      lowest: Math.min(...min.filter((value) => value !== null)),
+      highest: Math.max(...max.filter((value) => value !== null)),
+      limits: thresholds.filter((threshold) => judges(threshold, series, trends.viewer)).flatMap(limitsOf),
+    };
+  });
+  // Few curves stay in the order of their names, so that each keeps its colour.
+  if (curves.length > COLOURS) curves.sort(thresholds.some(({ kind }) => kind === 'min') ? (a, b) => a.lowest - b.lowest : (a, b) => b.highest - a.highest);
+  curves.slice(0, COLOURS).forEach((curve, index) => (curve.colour = String(index)));
+  const limits = new Map(curves.flatMap((curve) => curve.limits).map((limit) => [limit.words, limit]));
+  const units = [...new Set(curves.map(({ series }) => series.unit))];
+  return { curves, limits: [...limits.values()], unit: units.length === 1 ? units[0] : '' };
+}
+
+/**
+ * @param {Threshold} threshold
+ * @param {Series} series
+ * @param {string} viewer
+ */
+function judges({ scope, component, labels = {} }, series, viewer) {
+  const hasLabels = Object.entries(labels).every(([name, value]) => series.labels[name] === value);
+  return (scope === 'mesh' || series.reporting_node === viewer) && (component ?? series.component) === series.component && hasLabels;
+}
+
+/** @param {Threshold} threshold */
+function limitsOf({ id, kind, warning, critical }) {
+  return Object.entries({ warning, critical }).flatMap(([level, value]) => (
+    value === undefined ? [] : [{ value, level, words: `${level} ${kind === 'min' ? 'below' : 'above'} ${value} (${id})` }]
+  ));
+}

@@ -1,0 +1,147 @@
+// @ts-check
+// What is wrong: the problems at the top of the overview, and their number in the header and the title of every page.
+
+import { Children, byId, make, setAttribute, setHidden, setText } from './dom.js';
+import { findings, worstOf } from './findings.js';
+import { clock, count, duration, plural } from './format.js';
+import { messageOf, request } from './node.js';
+
+/**
+ * @import {Finding, Problem} from './findings.js'
+ * @import {Alert} from './alerts.js'
+ * @typedef {{state: import('./event_stream.js').State | 'connecting', since: number, words: string}} Connection
+ * @typedef {{finding: Finding, since: string, alerts: Alert[]}} Row
+ */
+
+/** The node waits some seconds for other nodes that do not answer. */
+const TIMEOUT_MS = 20_000;
+/** A problem that is seen this soon after opening the page may be much older. */
+const OPENING_MS = 5000;
+
+/** @type {Record<string, string>} */
+const SYMBOLS = { bad: '✕', warn: '▲', note: '●' };
+
+export class Verdict {
+  /**
+   * The findings without the notes.
+   * @type {Finding[]}
+   */
+  problems = [];
+  /**
+   * The last answer of `v1/problems`.
+   * @type {{problems: Problem[], members: {up: number, all: number}} | null}
+   */
+  judgement = null;
+  /** @type {string | null} */
+  #error = null;
+  #isLoading = false;
+  #started = Date.now();
+  /**
+   * When each finding first appeared, by its id.
+   * @type {Map<string, number>}
+   */
+  #firstSeen = new Map();
+  #rows;
+  #invalidate;
+
+  /**
+   * @param {import('./actions.js').Actions} actions
+   * @param {() => void} invalidate
+   */
+  constructor(actions, invalidate) {
+    this.#rows = new Children(byId('findings'), () => createFinding(actions));
+    this.#invalidate = invalidate;
+  }
+
+  async load() {
+    if (this.#isLoading) return;
+    this.#isLoading = true;
+    try {
+      this.judgement = await (await request('v1/problems', { signal: AbortSignal.timeout(TIMEOUT_MS) })).json();
+      this.#error = null;
+    } catch (err) {
+      this.#error = messageOf(err);
+    }
+    this.#isLoading = false;
+    this.#invalidate();
+  }
+
+  /** @param {{connection: Connection, viewer: string | null, alerts: Alert[], deadLetters: Map<string, number>}} known */
+  show({ connection, viewer, alerts, deadLetters }) {
+    const { judgement } = this;
+    const all = [...this.#ofPage(connection, viewer ?? 'the node'), ...findings(judgement?.problems ?? [], deadLetters)];
+    this.problems = all.filter(({ level }) => level !== 'note');
+    this.#firstSeen = new Map(all.map(({ id }) => [id, this.#firstSeen.get(id) ?? Date.now()]));
+    const byAlertId = new Map(alerts.map((alert) => [alert.alert_id, alert]));
+    const rows = all.map((finding) => ({ finding, since: this.#sinceWords(finding), alerts: finding.problems.flatMap(({ alert_id: id }) => byAlertId.get(id ?? '') ?? []) }));
+    this.#rows.show(rows, ({ finding }) => finding.id);
+    const wrong = this.problems.reduce((sum, finding) => sum + (finding.problems.length || 1), 0);
+    setText(byId('verdict-words'), wrong > 0 ? plural(wrong, 'problem') : judgement ? 'All is well' : 'Waiting for data…');
+    setAttribute(byId('verdict'), 'data-level', worstOf(all) ?? (judgement ? 'good' : 'none'));
+    setText(byId('hosts-up'), judgement ? `${count(judgement.members.up)} of ${count(judgement.members.all)}` : '–');
+    setText(byId('tally-problems'), count(wrong));
+    setHidden(byId('tally-problems'), wrong === 0);
+    const title = `${wrong > 0 ? `(${wrong}) ` : ''}${viewer ? `${viewer} – ` : ''}Bellwether`;
+    if (document.title !== title) document.title = title;
+    showConnection(connection, viewer ?? 'the node');
+  }
+
+  /**
+   * What keeps this page from knowing the problems.
+   * @param {Connection} connection
+   * @param {string} viewer
+   * @returns {Finding[]}
+   */
+  #ofPage({ state, since, words }, viewer) {
+    const finding = { id: state, level: 'bad', since, note: '', section: 'overview', link: '#overview', nodes: [], follows: false, problems: [] };
+    if (state === 'refused') return [{ ...finding, words: `${viewer} refused the request: ${words}` }];
+    if (state === 'lost') return [{ ...finding, words: words || `This page has lost its connection to ${viewer} and is reconnecting. Its data is out of date.` }];
+    return this.#error === null ? [] : [{ ...finding, level: 'warn', since: null, words: `Cannot load the problems of the mesh: ${this.#error}` }];
+  }
+
+  /** @param {Finding} finding */
+  #sinceWords({ id, since }) {
+    const from = since ?? this.#firstSeen.get(id) ?? Date.now();
+    if (since === null && from - this.#started < OPENING_MS) return `since before ${clock(this.#started)}, when this page was opened`;
+    return `since ${clock(from)}, for ${duration(Date.now() - from)}`;
+  }
+}
+
+/**
+ * @param {Connection} connection
+ * @param {string} viewer
+ */
+function showConnection({ state, since }, viewer) {
+  setText(byId('connection'), { connecting: 'connecting…', open: `connected to ${viewer}`, lost: `lost ${viewer} at ${clock(since)}`, refused: 'refused' }[state]);
+  setAttribute(byId('connection'), 'data-state', state);
+  setAttribute(document.documentElement, 'data-stale', state !== 'open');
+}
+
+/** @param {import('./actions.js').Actions} actions */
+function createFinding(actions) {
+  const [shape, link, buttons] = [make('i', { 'aria-hidden': 'true' }), make('a'), actions.createButtons()];
+  const [time, note] = [make('small', { class: 'muted since' }), make('small', { class: 'muted remedy' })];
+  const element = make('li', {}, shape, make('div', {}, link, ' ', time, ' ', note), buttons.element);
+  let remedy = '';
+  return {
+    element,
+    /** @param {Row} row */
+    update({ finding, since, alerts }) {
+      setAttribute(element, 'data-level', finding.level);
+      setAttribute(element, 'data-follows', finding.follows && 'true');
+      setText(shape, SYMBOLS[finding.level]);
+      setText(link, finding.words);
+      setAttribute(link, 'href', finding.link);
+      setText(time, since);
+      if (remedy !== finding.note) note.replaceChildren(...withCommands(finding.note));
+      remedy = finding.note;
+      buttons.update(alerts);
+    },
+  };
+}
+
+/**
+ * Shows the commands in a text as code. Backticks inside the quotes of a command belong to a name, and stay.
+ * @param {string} text
+ */
+const withCommands = (text) => text.split(/`((?:[^`'\\]|\\.|'[^']*')+)`/).map((part, index) => (index % 2 === 1 ? make('code', {}, part) : part));
