@@ -254,3 +254,36 @@ async fn the_dashboard_asks_for_a_token_when_the_node_requires_one() {
         .run_program("dashboard_token.mjs", &[made.stdout.trim()])
         .await;
 }
+
+#[tokio::test]
+async fn the_dashboard_searches_the_logs_of_all_hosts() {
+    start_a_and_b().await.run_program("dashboard_logs.mjs", &[]).await;
+}
+
+#[tokio::test]
+async fn the_dashboard_plots_series_with_their_thresholds() {
+    start_a_and_b().await.run_program("dashboard_series.mjs", &[]).await;
+}
+
+#[tokio::test]
+async fn colleagues_sign_in_by_a_link_and_act_as_their_roles_allow() {
+    let lab = Lab::default();
+    let url = format!("https://{}", lab.free_address());
+    let node = lab
+        .node("a")
+        .option("--team-url", &url)
+        .with_integration()
+        .start()
+        .await;
+    let link = async |name: &str, role: &str| {
+        let mut command = bellwether();
+        command.args(["token", "new", "--name", name, "--role", role, "--link", &url]);
+        let made = Finished::of(command.env("SECRET_KEY_BASE", lab.secret())).await;
+        made.expect(0, &[]);
+        made.stdout
+    };
+    let (operator, viewer) = (link("ann", "operator").await, link("bob", "viewer").await);
+    NodeController::new(lab, [node])
+        .run_program("dashboard_team.mjs", &[operator.trim(), viewer.trim()])
+        .await;
+}
