@@ -45,7 +45,7 @@ try {
   // A hole takes minutes to make.
   const values = [-5, 1e308, null, 2, 3];
   const series = { name: 'holed', component: '', host: 'a', labels: {}, unit: '', value: null, last_report: null, min: values, mean: values, max: values };
-  await page.route('**/v1/series?names=holed*', (route) => route.fulfill({ json: { series: [series], from: new Date(Date.now() - 600_000), step_s: 60, missing: [], too_old: [] } }));
+  await page.route('**/v1/series?names=holed*', (route) => route.fulfill({ json: { series: [series], now: new Date(), from: new Date(Date.now() - 600_000), step_s: 60, missing: [], too_old: [] } }));
   await page.goto(`${a}/dashboard#metrics?name=holed`);
   await shows('#metrics-note', /^1 series/);
   assert.equal((await page.locator('#metrics-plot .curve').getAttribute('d')).replace(/[^ML]/g, ''), 'MLML', 'a hole breaks the line');

@@ -72,6 +72,12 @@ try {
   assert.equal(await page.locator('#topology').isVisible(), false);
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth && document.body.scrollHeight < 4000));
   await screenshot(page, 'services-100-nodes');
+  await page.setViewportSize({ width: 390, height: 800 });
+  for (const id of ['overview', 'messages', 'mesh']) {
+    await goTo(page, id);
+    const cut = await page.locator('section:visible').evaluateAll((all) => all.filter((one) => one.scrollWidth > one.clientWidth).map((one) => one.id));
+    assert.deepEqual(cut, [], 'long names fit on a phone');
+  }
   watch.expectClean();
 } finally {
   await browser.close();

@@ -1,6 +1,6 @@
 // An operator and a viewer sign in by their links at the team listener: dashboard_team.mjs A LINK_OF_ANN LINK_OF_BOB
 import assert from 'node:assert/strict';
-import { Watch, expectText, goTo, send, until } from './dashboard_page.mjs';
+import { Watch, expectText, goTo, screenshot, send, until } from './dashboard_page.mjs';
 import { startBrowser } from './shared.cjs';
 
 const [a, operator, viewer] = process.argv.slice(2);
@@ -11,7 +11,7 @@ const story = new URL(`#story?host=a&alert=${encodeURIComponent(alert.alert_id)}
 const browser = await startBrowser();
 try {
   // The node has made its own certificate.
-  const context = await browser.newContext({ ignoreHTTPSErrors: true });
+  const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: { width: 390, height: 800 } });
   const [first, second] = [await context.newPage(), await context.newPage()];
   const watches = [first, second].map((page) => new Watch(page, operator));
   const button = (page, name) => page.getByRole('button', { name, exact: true });
@@ -25,14 +25,17 @@ try {
   await first.goto(viewer);
   await expectText(first, '#account:visible', /signed in as bob, in this tab only/);
   assert.doesNotMatch(first.url(), /token/);
+  await screenshot(first, 'team-signed-in');
   await second.goto(story);
   await isOut(second);
+  await screenshot(second, 'team-sign-in');
   await first.locator('#account').getByLabel('Remember me').check();
   await second.reload();
   await expectText(second, '#story-table [aria-selected]', /The backup has failed/);
   await expectText(second, '#account-open', /^bob$/);
   await expectText(second, '#story-alerts', /not acknowledged/);
   assert.equal(await second.getByRole('button', { name: /Acknowledge|Silence/ }).count(), 0, 'a viewer has no buttons');
+  await Promise.all([goTo(first, 'mesh'), ...['streams', 'processes', 'endpoints'].map((path) => first.waitForResponse(`**/v1/${path}`))]);
   for (const watch of watches) watch.expectClean();
   await goTo(first, 'messages');
   await expectText(first, '#tail-rows', /The backup has failed/);
@@ -49,6 +52,7 @@ try {
   await expectText(second, '#story-alerts', /acknowledged by ann/);
   await button(second, 'Silence this host…').click();
   await second.fill('#silence-reason', 'new disk');
+  await screenshot(second, 'team-silence');
   await button(second, 'Silence').click();
   await expectText(second, '#story-alerts', /; silenced/);
 

@@ -3,6 +3,7 @@
 
 import { queryOf } from './address.js';
 import { compareNames, list, tagsText } from './format.js';
+import { ALL } from './instance_names.js';
 import { getJson, messageOf } from './node.js';
 
 /**
@@ -25,12 +26,14 @@ export const MEMORY = 'bellwether.memory_percent';
 const TITLES = new Map([
   [CPU, 'CPU'],
   [MEMORY, 'Memory'],
-  ['bellwether.disk_percent', 'Disks'],
   ['bellwether.log_errors', 'Logged errors'],
+  ['bellwether.disk_percent', 'Disks'],
   ['bellwether.check_duration', 'Duration of checks'],
   ['bellwether.network_received', 'Network, received'],
   ['bellwether.network_sent', 'Network, sent'],
 ]);
+/** The names of the series that nodes publish about their links and instances. */
+const OF_MESH = new RegExp(`^(round_trip:|(${ALL.join('|')})_(published|delivered|received|forwarded)$)`);
 /** The style sheet has this many colours. Further curves are grey. */
 const COLOURS = 6;
 /** The most steps of a curve. The band around it still shows each peak. */
@@ -40,13 +43,13 @@ const MAX_POINTS = 340;
 export const titleOf = (name) => TITLES.get(name) ?? name;
 
 /**
- * The names of some series: those about the host first, and last the round trips, of which there is one for each peer.
+ * The names of some series: those about the host first, then those of programs, and last those about the mesh.
  * @param {Series[]} series
  */
 export function namesOf(series) {
   const names = new Set(series.map(({ name }) => name));
   /** @param {string} name */
-  const rank = (name) => Number(name.startsWith('round_trip:'));
+  const rank = (name) => Number(OF_MESH.test(name));
   const others = [...names].filter((name) => !TITLES.has(name)).sort((a, b) => rank(a) - rank(b) || compareNames(a, b));
   return [...[...TITLES.keys()].filter((name) => names.has(name)), ...others];
 }
@@ -92,7 +95,7 @@ export const labelOf = ({ name, component, labels }) => (TITLES.has(name) ? Obje
  * @param {string} name
  */
 export function plotOf(trends, name) {
-  const [from, step] = [Date.parse(trends.from ?? ''), (trends.step_s ?? 0) * 1000];
+  const [now, from, step] = [Date.parse(trends.now), Date.parse(trends.from ?? ''), (trends.step_s ?? 0) * 1000];
   const thresholds = trends.thresholds.filter((threshold) => threshold.enabled && threshold.metric_name === name);
   /** @type {Course[]} */
   const curves = trends.series.filter((series) => series.name === name).map((series) => {
@@ -101,7 +104,7 @@ export function plotOf(trends, name) {
       series,
       name: `${series.host} ${labelOf(series)}`.trim(),
       colour: 'other',
-      points: mean.map((value, index) => ({ at: from + (index + 0.5) * step, value, low: min[index], high: max[index] })),
+      points: mean.map((value, index) => ({ at: Math.min(from + (index + 0.5) * step, now), value, low: min[index], high: max[index] })),
       lowest: Math.min(...min.filter((value) => value !== null)),
       highest: Math.max(...max.filter((value) => value !== null)),
       limits: thresholds.filter((threshold) => judges(threshold, series, trends.viewer)).flatMap(limitsOf),
