@@ -6,7 +6,7 @@ const [a, b] = process.argv.slice(2);
 const NAME = '<b>jobs, waiting';
 const report = (node, queue, value) => send('POST', `${node}/v1/messages/metrics/PerformanceMetric`, { metric_name: NAME, value, unit: 'jobs', component: 'shop', tags: { queue } });
 
-for (const node of [a, b]) await send('PUT', `${node}/v1/integration`, { enabled: true });
+await until('b has series of its own', async () => (await (await fetch(`${a}/v1/series?hosts=b&names=bellwether.disk_percent`)).json()).series[0]);
 await send('PUT', `${a}/v1/thresholds/mail?mesh=true`, { metric_name: NAME, labels: { queue: 'mail' }, kind: 'max', critical: 100, sustained: 1 });
 await send('PUT', `${a}/v1/thresholds/here`, { metric_name: NAME, kind: 'max', warning: 50 });
 for (const [node, queue, value] of [[a, 'print', 9], [a, 'print', 3], [b, 'mail', 170]]) await report(node, queue, value);

@@ -262,7 +262,11 @@ async fn the_dashboard_searches_the_logs_of_all_hosts() {
 
 #[tokio::test]
 async fn the_dashboard_plots_series_with_their_thresholds() {
-    start_a_and_b().await.run_program("dashboard_series.mjs", &[]).await;
+    let lab = Lab::default();
+    let nodes = lab.three_with(|node| node.with_integration()).await;
+    NodeController::new(lab, nodes)
+        .run_program("dashboard_series.mjs", &[])
+        .await;
 }
 
 #[tokio::test]
