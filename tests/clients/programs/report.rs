@@ -1,5 +1,6 @@
 async fn report(node: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let client = bellwether_client::Client::options().client(node)?;
+    use bellwether_client::Client;
+    let client = Client::options().client(node)?;
     let post = async |path: &'static str, fields: &'static str| {
         if let Err(error) = client.post::<serde_json::Value>(path, fields).await {
             println!("not reported: {error}");

@@ -57,8 +57,8 @@ pub(super) fn metric(component: &str, metrics: Object) -> (&'static MessageType,
             });
             let mut tags = metrics;
             tags.retain(|key, _| key != "events_emitted" && key != "duration_ms");
-            if !tags.is_empty() {
-                payload["tags"] = tags.into();
+            if let Some(fields) = payload.as_object_mut().filter(|_| !tags.is_empty()) {
+                fields.insert("tags".to_owned(), tags.into());
             }
             (metrics::ThroughputMetric::TYPE, payload)
         }
