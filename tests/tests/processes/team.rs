@@ -37,6 +37,7 @@ impl Colleague {
 
     async fn run(&self, arguments: &str) -> Finished {
         let mut command = bellwether();
+        command.env("USER", "ann-at-home");
         command.args(["--node", &self.url, "--token", &self.token, "--ca"]);
         Finished::of(command.arg(&self.ca).args(arguments.split(' '))).await
     }
@@ -83,7 +84,7 @@ async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_ac
     .await;
     assert_eq!(
         ann.run(&format!("ack {id} --format json")).await.json()["acknowledged_by"],
-        "ann"
+        "ann-at-home"
     );
     ann.run("silence add --host a --for 1h --reason disk")
         .await

@@ -17,7 +17,6 @@ use crate::commands::tail::all_topics;
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
 use crate::past::{End, Period, local};
-use crate::runtime::block_on;
 use crate::table::Columns;
 
 /// The title is last, since it is the longest.
@@ -129,7 +128,7 @@ pub(crate) struct Acknowledge {
     /// ID or key of the alert, as `bellwether alerts` shows it
     #[arg(value_parser = alert_id)]
     alert_id: String,
-    /// Name of the person or program that acknowledges the alert [default: the name in the token, else $USER, else `cli`]
+    /// Name of the person or program that acknowledges the alert [default: $USER, else `cli`]
     #[arg(long, value_name = "NAME", value_parser = acknowledger)]
     by: Option<String>,
     /// Remark to record with the acknowledgement
@@ -145,20 +144,9 @@ pub(crate) struct Acknowledge {
 impl Acknowledge {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let path = Path::new("/v1/alerts").segment(&self.alert_id).segment("acknowledge");
-        let answer = block_on(async {
-            let client = self.node.connect().await?;
-            let send = |by: Option<String>| {
-                let body = json!({"by": by, "note": self.note, "resolution": self.resolution});
-                self.node.send(&client, Method::Post, &path, body.to_string())
-            };
-            Ok(match send(self.by.clone()).await {
-                // The node has verified no token, or is of a release that does not take the name from there.
-                Err(err) if err.reason() == Some("missing_fields") => {
-                    send(Some(self.by(std::env::var("USER").ok()))).await?
-                }
-                answer => answer?,
-            })
-        })?;
+        let by = self.by(std::env::var("USER").ok());
+        let body = json!({"by": by, "note": self.note, "resolution": self.resolution}).to_string();
+        let answer = self.node.ask(Method::Post, &path, body)?;
         // The field is present only if the node does not know the alert.
         if answer.parse::<Value>()?["known"] == false {
             let alert = printable(&self.alert_id);
