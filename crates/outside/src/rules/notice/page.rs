@@ -105,6 +105,7 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
     let time = incident.raised_at.to_string().replace('T', " ");
     let nodes = Some(incident.failing_nodes()).filter(|nodes| !nodes.is_empty());
     let nodes = nodes.map_or_else(|| incident.node.clone(), |nodes| named(&nodes));
+    let nodes = lost_with_zone(incident).unwrap_or(nodes);
     let words = format!(
         "{since} {} UTC. Affected: {nodes}.",
         shortened(&time, "2026-01-31 23:59".len())
@@ -113,6 +114,14 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
         Some(_) => words,
         None => format!("{words} Reported by {}.", incident.source),
     }
+}
+
+/// The node of this incident has only reported it. The alert lists the first few hosts.
+fn lost_with_zone(incident: &Incident) -> Option<String> {
+    own_kind(incident).filter(|kind| *kind == Kind::ZoneUnreachable)?;
+    let hosts = incident.context.get("hosts")?.as_array()?;
+    let hosts = Vec::from_iter(hosts.iter().filter_map(Value::as_str));
+    Some(format!("all hosts there, such as {}", hosts.join(", ")))
 }
 
 fn details(incident: &Incident) -> Option<String> {
@@ -253,6 +262,18 @@ mod tests {
              To do: start the node; if it is gone for good, run `bellwether forget db-1`\nTo acknowledge: bellwether ack 9f86"
         );
         assert!(told(Event::Resolve).starts_with("🟢 OVER (was: Node db-1 is down)\nBegan 1970"));
+    }
+
+    #[test]
+    fn the_page_about_a_zone_names_its_hosts_and_not_the_reporter() {
+        let context = json!({"zone": "nyc", "from": "fra", "hosts": ["n1", "n2"]});
+        let told = page(
+            Event::Trigger,
+            "zone_unreachable:fra:nyc",
+            "zone nyc is unreachable",
+            &context,
+        );
+        assert!(told.contains("Affected: all hosts there, such as n1, n2.\n"), "{told}");
     }
 
     #[test]
