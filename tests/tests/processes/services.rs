@@ -104,6 +104,9 @@ async fn a_service_that_fails_on_two_hosts_pages_once_and_is_known_after_a_crash
     a.run("services --host x")
         .await
         .expect(1, &["no host named x has a service"]);
+    a.run("alerts --host x")
+        .await
+        .expect(0, &["x: no member has this name"]);
     for period in ["", " --since 1h"] {
         for (host, is_listed) in [("a", false), ("b", true), ("x,c", true)] {
             let listed = a.run(&format!("alerts --host {host}{period}")).await;

@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 
 use crate::arguments::values::bounded;
 use crate::ask::{Answer, Method, NodeOptions, print_table};
-use crate::commands::subscribe::Subscribe;
 use crate::commands::subscribe::filter::{AlertsAbout, Filter};
+use crate::commands::subscribe::{Subscribe, name_strangers};
 use crate::commands::tail::all_topics;
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
 use crate::past::{End, Period, local};
+use crate::runtime::block_on;
 use crate::table::Columns;
 
 /// The title is last, since it is the longest.
@@ -57,6 +58,12 @@ pub(crate) struct Alerts {
 
 impl Alerts {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if !self.hosts.is_empty() {
+            block_on(async {
+                name_strangers(&self.node.connect().await?, &self.hosts).await;
+                Ok(())
+            })?;
+        }
         if self.period.since.is_some() || self.period.until.is_some() {
             return self.history()?.run();
         }
