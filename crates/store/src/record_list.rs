@@ -34,6 +34,9 @@ pub fn write_records(records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec
 /// Reads the records of a file. Also returns the number of damaged parts, each of them one record or more. `None` if
 /// the file has no checksums: it is empty, or written by an earlier program.
 pub fn read_records(file: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
+    if file == b"[]\n" {
+        return Some((Vec::new(), 0));
+    }
     let has_checksum = |at: usize| file.get(at..).is_some_and(|rest| rest.starts_with(BEGIN));
     if !(0..file.len()).any(has_checksum) {
         return None;
@@ -94,6 +97,12 @@ mod tests {
     #[test]
     fn a_list_without_checksums_is_left_to_its_owner() {
         assert_eq!(read_records(br#"[{"key":"a"}]"#), None);
+    }
+
+    #[test]
+    fn a_list_without_records_is_whole() {
         assert_eq!(write_records([""; 0]), b"[]\n");
+        assert_eq!(read_records(b"[]\n"), Some((Vec::new(), 0)));
+        assert_eq!(read_records(b""), None);
     }
 }
