@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import time
 from contextlib import ExitStack
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import journal
@@ -35,7 +35,7 @@ USUAL = (
 def line(number: int, logged: float) -> str:
     text = random.choice(USUAL).format(number, random.randrange(1000))
     level, text = ("info", text) if number % RARITY else ("error", f"order {number} has failed: {RARE}")
-    record = {"time": datetime.fromtimestamp(logged, timezone.utc).isoformat(), "level": level, "program": "shop", "message": text}
+    record = {"time": datetime.fromtimestamp(logged, UTC).isoformat(), "level": level, "program": "shop", "message": text}
     return json.dumps(record, separators=(",", ":")) + "\n"
 
 
