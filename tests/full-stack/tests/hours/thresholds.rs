@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bellwether::catalogue::families::metrics::PerformanceMetric;
 use bellwether::metrics::{Threshold, ThresholdScope};
-use bellwether::{Draft, Instance, ThresholdKind, ThresholdRule, Topic};
+use bellwether::{AlertState, Draft, Instance, ThresholdKind, ThresholdRule, Topic};
 use bellwether_full_stack::rng::Rng;
 use serde_json::json;
 use tokio::time::sleep;
@@ -102,6 +102,9 @@ fn a_value_through_another_node_counts_and_a_deleted_threshold_ends_its_alert() 
         table.remove_from_mesh("deep");
         assert_eq!(table.confirm("deep").await.missing, [id(4)]);
         sleep(MINUTE).await;
+        assert_eq!(site.alert(DEEP).state, AlertState::Cleared);
+        // After the second return of an alert, its incident ends two minutes late.
+        sleep(2 * MINUTE).await;
         assert_eq!(site.duty(DEEP), (3, false));
         site.start(&[4]).await;
         assert_eq!(site.fleet.node(4).metric_table().thresholds(), []);
