@@ -45,6 +45,7 @@ export class Story {
   /** @param {import('./address.js').Selection} given */
   async open(given) {
     const { host = '' } = given;
+    const address = location.hash;
     const selection = { ...given, host };
     const past = new Past(periodOf(selection));
     /** @type {import('./load_plot.js').Sample[]} */
@@ -60,7 +61,8 @@ export class Story {
       await past.load(storyParts(selection, new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
     } else {
       const link = linkTo('story', { ...selection, ...(await this.#defaultsOf(selection)) });
-      if (this.#selection === selection) location.replace(link);
+      // The page is closed only a moment after the address has changed.
+      if (this.#selection === selection && location.hash === address) location.replace(link);
     }
   }
 
