@@ -93,12 +93,13 @@ impl ReportingNode {
             supervisor.spawn_forever("alerts", alerts::run(state.alerts.clone()));
             supervisor.spawn_forever("agreement on alerts", agreement::run(state.clone()));
         }
-        supervisor.spawn_forever("keep alerts", keep_alerts(state.clone()));
         silences::spawn(&state.alerts);
         reporters::spawn(&state.reporters);
-        supervisor.spawn_forever("watch series", metrics::run(state.metrics.clone()));
+        let (series, trends) = (metrics::run(state.metrics.clone()), trends::run(state.trends.clone()));
+        supervisor.spawn_forever("keep series and trends", both(series, trends));
         subscription_health::spawn(&state.health);
-        supervisor.spawn_forever("watch services", services::run(state.services.clone()));
+        let (alerts, services) = (keep_alerts(state.clone()), services::run(state.services.clone()));
+        supervisor.spawn_forever("keep alerts and services", both(alerts, services));
         supervisor.spawn_forever("filter log entries", log_bridge::filter_entries(state.logs.clone()));
         Self { state }
     }
@@ -106,7 +107,7 @@ impl ReportingNode {
     /// Begins to keep the trends of the node's series, also in its history if it has one. Call it once.
     #[doc(hidden)]
     pub fn start_trends(node: &Self, history: Option<Arc<NodeHistory>>) {
-        trends::spawn(&node.state.trends, history);
+        trends::start(&node.state.trends, history);
     }
 
     /// Applies the settings that differ in `newer`.
@@ -252,6 +253,15 @@ impl AllParts for State {
 
     fn share(&self, mesh: &Mesh, records: Parts) {
         mesh.publish_parts(self, &records.finish(None, 0));
+    }
+}
+
+/// Runs two endless jobs in one task. It ends if one of them does, so that the supervisor notices.
+async fn both(first: impl Future<Output = ()>, second: impl Future<Output = ()>) {
+    tokio::select! {
+        biased;
+        () = first => {}
+        () = second => {}
     }
 }
 

@@ -43,15 +43,14 @@ pub(crate) struct TrendsState {
     history: OnceLock<Arc<NodeHistory>>,
 }
 
-pub(crate) fn spawn(node: &TrendsPart, history: Option<Arc<NodeHistory>>) {
+pub(crate) fn start(node: &TrendsPart, history: Option<Arc<NodeHistory>>) {
     if let Some(history) = history.filter(|history| history.keeps_trends()) {
         node.state.history.get_or_init(|| history);
     }
     answering::answer_nodes(node);
-    node.supervisor.spawn_forever("keep trends", run(node.clone()));
 }
 
-async fn run(node: TrendsPart) {
+pub(crate) async fn run(node: TrendsPart) {
     loop {
         node.take_values(&mut node.state.hour.lock());
         sleep(until_next_minute(node.now()).max(LEAST_PAUSE)).await;
