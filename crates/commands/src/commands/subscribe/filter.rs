@@ -50,8 +50,8 @@ impl AlertsAbout {
                 .filter_map(|field| payload[field].as_str());
             return names.any(|name| selected.contains(name));
         };
-        // Alerts about the loss of several hosts list them.
-        let lists = ["nodes", "missing"]
+        // Alerts about the loss of several hosts, or of a zone, list them.
+        let lists = ["nodes", "missing", "hosts"]
             .into_iter()
             .filter_map(|field| alert.context.get(field)?.as_array());
         let mut hosts = lists
@@ -83,7 +83,8 @@ impl Filter {
     /// Whether to print a message, given in its JSON form. One that cannot be parsed is printed, so that nothing is
     /// hidden.
     pub(super) fn passes(&self, json: &[u8]) -> bool {
-        if self.events.is_empty() && self.conditions.is_none() && !self.without_reserved {
+        if self.events.is_empty() && self.conditions.is_none() && self.alerts_about.is_none() && !self.without_reserved
+        {
             return true;
         }
         serde_json::from_slice(json).map_or(true, |message| self.matches(&message))
@@ -137,6 +138,21 @@ mod tests {
             )
             .as_bytes(),
         )
+    }
+
+    #[test]
+    fn an_alert_is_about_the_hosts_that_it_lists() {
+        for field in ["nodes", "missing", "hosts"] {
+            let payload = format!(r#"{{"title":"Lost","severity":"critical","context":{{"{field}":["x"]}}}}"#);
+            let is_about = |host: &str| {
+                let filter = Filter {
+                    alerts_about: Some(AlertsAbout::new(vec![host.to_owned()])),
+                    ..Filter::default()
+                };
+                filter.passes(message("system_alerts", "system_alert", &payload).as_bytes())
+            };
+            assert_eq!(["x", "y"].map(is_about), [true, false], "{field}");
+        }
     }
 
     #[test]
