@@ -42,7 +42,7 @@ pub(crate) struct Services {
     #[arg(long, requires = "names", conflicts_with_all = ["watch", "tags"])]
     forget: bool,
     /// Only on this host; repeatable
-    #[arg(long = "host", visible_alias = "on", value_name = "HOST", value_delimiter = ',')]
+    #[arg(long = "host", visible_alias = "on", value_name = "HOST")]
     hosts: Vec<String>,
     /// Have the node run its configured checks once, or the named checks, and print their results
     #[arg(long, conflicts_with_all = ["watch", "tags", "hosts", "forget"])]
