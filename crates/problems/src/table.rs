@@ -207,10 +207,10 @@ table! {
             "start one of its hosts; if they are gone for good, run `bellwether forget NODE`");
     /// A metric is beyond the critical limit of a threshold.
     MetricCritical = "metric_critical": Row::new(Condition, Client, Critical, "rule")
-        .remedy("the-alert-metric_critical", "look at the program that publishes it, or change the threshold");
+        .remedy("the-alert-metric_critical", "look at the program or host that it is about, or change the threshold");
     /// A metric is beyond the warning limit of a threshold.
     MetricWarning = "metric_warning": Row::new(Condition, Client, Warning, "rule")
-        .remedy("the-alert-metric_warning", "look at the program that publishes it, or change the threshold");
+        .remedy("the-alert-metric_warning", "look at the program or host that it is about, or change the threshold");
     /// A node leaves out series, numbers or labels.
     SeriesLimit = "series_limit": Row::new(Condition, OwnNode, Warning, "metric_name").after_seconds(60)
         .remedy("the-alert-series_limit", "take ids and long texts out of the names and tags of that metric");
