@@ -24,15 +24,15 @@ SERVERS = ("n1", "n2", "n3")
 VALUE = b"x" * 128
 # Seconds after which a client sends a write again, and after which the benchmark gives up.
 RETRY, PATIENCE = 0.1, 120
-# A figure and the highest value that it should have: by itself, and as a part of that of JetStream.
+# The words for a figure, and the highest value that it should have: by itself, and as a part of that of JetStream.
 GOALS = {
-    "killed_s": (3, 0.7),
-    "suspended_s": (3, 0.7),
-    "many_keys_s": (3.5, None),
-    "many_streams_s": (6, None),
-    "rolling_failed": (0, None),
-    "rolling_wait_s": (1, None),
-    "get_p99_us": (None, 2.5),
+    "killed_s": ("writes work again after the home is killed, s", 3, 0.7),
+    "suspended_s": ("after it is suspended, s", 3, 0.7),
+    "many_keys_s": ("after it is killed with many keys, s", 3.5, None),
+    "many_streams_s": ("after it is killed with many streams, s", 6, None),
+    "rolling_failed": ("failed writes while all servers restart in turn", 0, None),
+    "rolling_wait_s": ("the longest wait meanwhile, s", 1, None),
+    "get_p99_us": ("get of a key, p99, µs", None, 2.5),
 }
 
 Reply = dict[str, Any]
@@ -234,11 +234,11 @@ def main() -> None:
     theirs = measure(None, arguments) if shutil.which("nats-server") else {}
     print(json.dumps({"system": "jetstream", **theirs}))
     print("\n| | Bellwether | JetStream | goal |\n| --- | --- | --- | --- |")
-    for name, (most, part) in GOALS.items():
+    for name, (words, most, part) in GOALS.items():
         limits = [] if most is None else [most]
         limits += [part * theirs[name]] if part and theirs else []
         goal = f"≤ {min(limits):.2f}{'' if ours[name] <= min(limits) else ', missed'}" if limits else ""
-        print(f"| {name} | {ours[name]:.2f} | {theirs.get(name, float('nan')):.2f} | {goal} |")
+        print(f"| {words} | {ours[name]:.2f} | {theirs.get(name, float('nan')):.2f} | {goal} |")
 
 
 if __name__ == "__main__":

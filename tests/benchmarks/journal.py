@@ -22,13 +22,16 @@ RARE_EVERY, ERROR_EVERY = 10_000, 800
 EARLY, OF_RARE_SERVICE = 200, 20
 # Lines that are written in a second, at most. History may leave out parts of a flood.
 RATE = 14_000
+# Lines in a second, and how many of them are written at once, while the cost of shipping is measured.
+SHIPPED_RATE, SHIPPED_AT_ONCE = 2_000, 100
 GOALS = {
-    "bytes_for_a_line": 110,
-    "rare_text_to_journalctl": 1,
-    "errors_to_journalctl": 4,
-    "all_lines_to_journalctl": 1,
-    "grown_rare_service_to_text": 0.1,
-    "grown_early_period_to_text": 0.1,
+    "bytes on disk for a line": 110,
+    "a rare text ÷ `journalctl`": 1,
+    "errors ÷ `journalctl`": 4,
+    "all lines ÷ `journalctl`": 1,
+    "grown: a rare service ÷ a rare text": 0.1,
+    "grown: an early period ÷ a rare text": 0.1,
+    "shipping: the first three ÷ `journalctl`": 1,
 }
 TEXTS = (
     ("nginx", '{ip} - - "GET /api/{word}/{id}?page={n} HTTP/1.1" 200 {port} "https://shop.example/{word}" "Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"'),
@@ -62,6 +65,11 @@ def wait_until(what: str, condition: Callable[[], object]) -> None:
         time.sleep(0.1)
 
 
+def processor_seconds(pid: int) -> float:
+    # The clock of another process, as clock_getcpuclockid(3) makes it.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 def next_second() -> str:
     time.sleep(2 - time.time() % 1)
     return time.strftime("%Y-%m-%d %H:%M:%S")
@@ -82,7 +90,7 @@ class Host:
         path = os.path.relpath(folder / "run/systemd/journal/socket")
         wait_until("journald listens", lambda: self.writer.connect_ex(path) == 0)
         self.start_node()
-        self.spawn_beside_journal(*self.client, "pub", "--journal", "--cursor-file=cursor")
+        self.shipper = self.spawn_beside_journal(*self.client, "pub", "--journal", "--cursor-file=cursor")
 
     def spawn(self, *command: str) -> subprocess.Popen:
         environment = {**os.environ, "SECRET_KEY_BASE": "the secret of the benchmark, which is long enough"}
@@ -91,9 +99,9 @@ class Host:
         self.stack.callback(process.terminate)
         return process
 
-    def spawn_beside_journal(self, *command: str) -> None:
+    def spawn_beside_journal(self, *command: str) -> subprocess.Popen:
         mounts = "mount -n --bind run /run && mount -n --bind id /etc/machine-id && mount -n -t tmpfs none /var/log"
-        self.spawn("unshare", "--mount", "sh", "-c", mounts + ' && exec "$@"', "sh", *command)
+        return self.spawn("unshare", "--mount", "sh", "-c", mounts + ' && exec "$@"', "sh", *command)
 
     def start_node(self) -> None:
         self.node = self.spawn(self.program, "start", "--name=j", "--data-dir=j", "--listen=127.0.2.1:7400", "--http=127.0.2.1:7480")
@@ -132,8 +140,7 @@ class Host:
         """The median time of a command, which has to print this many lines besides those of journald itself."""
 
         def used() -> float:
-            # The clock of another process, as clock_getcpuclockid(3) makes it.
-            of_node = time.clock_gettime(~self.node.pid << 3 | 2) if command[0] == self.program else 0
+            of_node = processor_seconds(self.node.pid) if command[0] == self.program else 0
             return 1000 * (of_node + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]))
 
         times = []
@@ -145,34 +152,54 @@ class Host:
         return statistics.median(times)
 
 
+def shipping(host: Host, seconds: int) -> dict[str, float]:
+    """The processor time for a line on its way from the journal into the history of the node, and into its copy."""
+    holder = host.spawn(host.program, "start", "--name=k", "--data-dir=k", "--seed=127.0.2.1", "--listen=127.0.2.2:7400", "--http=127.0.2.2:7480")
+    host.log_up_to(EARLY)
+    wait_until("the holder has a copy", lambda: list(host.folder.glob("k/history/logging/j/*.feed")))
+    journalctl = int(Path(f"/proc/{host.shipper.pid}/task/{host.shipper.pid}/children").read_text().split()[-1])
+    pids = {"the shipper": host.shipper.pid, "the node": host.node.pid, "the holder": holder.pid, "`journalctl`": journalctl}
+    before, began, lines = {name: processor_seconds(pid) for name, pid in pids.items()}, time.monotonic(), SHIPPED_RATE * seconds
+    for number in range(lines):
+        if number % SHIPPED_AT_ONCE == 0:
+            time.sleep(max(0, began + number / SHIPPED_RATE - time.monotonic()))
+        host.writer.send(record(EARLY + number))
+    time.sleep(1)
+    # Its arrival shows that all others have arrived.
+    host.log_up_to(host.lines + 1)
+    used = {name: (processor_seconds(pid) - before[name]) * 1e6 / lines for name, pid in pids.items()}
+    figures = {f"shipping a line: in {name}, µs": value for name, value in used.items()}
+    return figures | {"shipping: the first three ÷ `journalctl`": sum(used.values()) / used["`journalctl`"] - 1}
+
+
 def measure(host: Host, lines: int, growth: int) -> dict[str, float]:
     since = next_second()
     host.log_up_to(EARLY)
     period = [f"--since={since}", f"--until={next_second()}"]
     host.log_up_to(lines)
-    figures = {"bytes_for_a_line": host.pack() / lines}
-    figures["lines_per_second_for_a_week"] = 2**30 / figures["bytes_for_a_line"] / (7 * 86_400)
+    figures = {"bytes on disk for a line": host.pack() / lines}
+    figures["lines a second for which 1 GiB lasts a week"] = 2**30 / figures["bytes on disk for a line"] / (7 * 86_400)
 
     def searches() -> dict[str, tuple[list[str], list[str], int]]:
         """The options of `logs` and of `journalctl`, and the number of lines."""
         return {
-            "rare_text": (["-g", RARE], ["-g", RARE], len(range(1, host.lines, RARE_EVERY))),
-            "rare_service": (["-u", "certbot", "-n20"], ["-t", "certbot", "-n20"], OF_RARE_SERVICE),
-            "early_period": (period, period, EARLY),
+            "a rare text": (["-g", RARE], ["-g", RARE], len(range(1, host.lines, RARE_EVERY))),
+            "a rare service": (["-u", "certbot", "-n20"], ["-t", "certbot", "-n20"], OF_RARE_SERVICE),
+            "an early period": (period, period, EARLY),
             "errors": (["-p", "err"], ["-p", "err"], len(range(0, host.lines, ERROR_EVERY))),
-            "all_lines": ([period[0]], [period[0]], host.lines),
+            "all lines": ([period[0]], [period[0]], host.lines),
         }
 
     for name, (ours, theirs, count) in searches().items():
-        figures[f"{name}_ms"] = host.processor_ms([*host.client, "logs", *ours], count)
-        figures[f"{name}_journalctl_ms"] = host.processor_ms([*host.journalctl, *theirs], count)
-        if (ratio := f"{name}_to_journalctl") in GOALS:
-            figures[ratio] = figures[f"{name}_ms"] / figures[f"{name}_journalctl_ms"]
+        figures[f"{name}, ms"] = host.processor_ms([*host.client, "logs", *ours], count)
+        figures[f"{name} with `journalctl`, ms"] = host.processor_ms([*host.journalctl, *theirs], count)
+        if (ratio := f"{name} ÷ `journalctl`") in GOALS:
+            figures[ratio] = figures[f"{name}, ms"] / figures[f"{name} with `journalctl`, ms"]
     if growth > 1:
         host.log_up_to(lines * growth)
         host.pack()
         for name, (ours, _, count) in list(searches().items())[:3]:
-            figures[f"grown_{name}_ms"] = host.processor_ms([*host.client, "logs", *ours], count)
-            if (ratio := f"grown_{name}_to_text") in GOALS:
-                figures[ratio] = figures[f"grown_{name}_ms"] / figures["grown_rare_text_ms"]
+            figures[f"grown: {name}, ms"] = host.processor_ms([*host.client, "logs", *ours], count)
+            if (ratio := f"grown: {name} ÷ a rare text") in GOALS:
+                figures[ratio] = figures[f"grown: {name}, ms"] / figures["grown: a rare text, ms"]
     return figures

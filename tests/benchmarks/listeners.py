@@ -41,7 +41,7 @@ class Row:
     other: int | None = None
     # Whether another client floods the first server with logs.
     is_flooded: bool = False
-    # The system beside ours, and the least ratio of the rates.
+    # The system beside ours, and the least ratio of the rates. With our own system, it is the row `128B`.
     goal: tuple[str, float] | None = None
 
 
@@ -60,7 +60,7 @@ ROWS = {
     "1KiB": Row("stream", "orders.new", size=1024, other=2, goal=(EQUAL, 1.3)),
     "16KiB": Row("stream", "orders.new", size=16384, other=2, goal=(EQUAL, 1.3)),
     "100-subscribers": Row("stream", "orders.new", clients=100, other=2),
-    "request-1": Row("request", "time.now", other=2, goal=(PLAIN, 1.0)),
+    "request-1": Row("request", "time.now", other=2, goal=(EQUAL, 1.1)),
     "request-beside-flood": Row("request", "time.now", other=2, is_flooded=True),
     "request-64": Row("request", "time.now", clients=64, other=2),
     "stored-1": Row("request", "r1.a", goal=(EQUAL, 1.2)),
@@ -73,7 +73,7 @@ ROWS = {
     "http-beside-flood": Row("http", "orders:new", is_flooded=True),
     "websocket": Row("websocket", "orders:new"),
     "websocket-beside-flood": Row("websocket", "orders:new", is_flooded=True),
-    **{mode: Row(mode, "orders:new", other=2) for mode in ACROSS},
+    **{mode: Row(mode, "orders:new", other=2, goal=(OURS, 0.5) if mode.startswith("batch") else None) for mode in ACROSS},
 }
 
 
@@ -226,10 +226,16 @@ def compare(load: str, clusters: dict[str, Cluster], names: list[str], passes: i
     print_header("row", f"per second: {' / '.join(clusters)}", f"÷ {PLAIN}", f"÷ {EQUAL}", "goal")
     results: dict[str, Passes] = {}
     for name in names:
-        row, results[name] = ROWS[name], {}
+        row, results[name], shares = ROWS[name], {}, []
         for system in ([OURS] if row.mode in WEB_MODES else list(clusters)) * passes:
             results[name].setdefault(system, []).append(measure(load, clusters[system], row, seconds))
-        print_row(f"`{name}`", *rate_cells(row, results[name]))
+            if row.goal and row.goal[0] == OURS:
+                shares.append(results[name][OURS][-1]["rate"] / measure(load, clusters[OURS], ROWS["128B"], seconds)["rate"])
+        *cells, verdict = rate_cells(row, results[name])
+        if row.goal and shares:
+            share = statistics.median(shares)
+            verdict = f"{row.goal[1]} × `128B`: {'met' if share >= row.goal[1] else 'missed'}, with {share:.2f}"
+        print_row(f"`{name}`", *cells, verdict)
     print_header("row", "CPU for each, µs", "sleeps for each", "cores used", "median wait, µs", "p99, µs")
     for name in names:
         print_row(f"`{name}`", *cost_cells(ROWS[name], results[name]))

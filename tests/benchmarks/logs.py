@@ -23,7 +23,7 @@ RARE, RARITY = "connection reset by peer", 10_000
 # Lines per second that each node gets. History may leave out parts of a flood.
 RATE = 10_000
 # The highest ratios: of a search to grep, and of `-n 100` to its time with a tenth of the lines.
-GOALS = {"search_to_grep": 3, "last_100_growth": 1.5, **journal.GOALS}
+GOALS = {"a rare text ÷ `grep`": 3, "the last 100: of all lines ÷ of a tenth": 1.5, **journal.GOALS}
 USUAL = (
     "GET /api/orders/{} answered with status 200 in {} ms",
     "connection from 10.0.3.7 port {} closed after {} requests",
@@ -96,31 +96,33 @@ def on_five_nodes(options: argparse.Namespace) -> dict[str, float]:
         folder, tenth = Path(name).resolve(), options.lines // 10
         start(stack, options.program, folder)
         publish(options.program, folder, range(tenth), options.late)
-        figures = measure({"last_100_of_a_tenth_ms": [*logs, "-n100"]}, 100, options.passes)
+        figures = measure({"the last 100 of a tenth of the lines, ms": [*logs, "-n100"]}, 100, options.passes)
         publish(options.program, folder, range(tenth, options.lines), options.late)
-        figures |= measure({"last_100_ms": [*logs, "-n100"]}, 100, options.passes)
+        figures |= measure({"the last 100 of all lines, ms": [*logs, "-n100"]}, 100, options.passes)
         searches = {
-            "grep_ms": ["grep", "-F", RARE, f"{folder}/all.log"],
-            "search_ms": [*logs, "--grep", RARE],
-            "by_severity_ms": [*logs, "--service=shop", "--severity=error"],
+            "a rare text with `grep`, ms": ["grep", "-F", RARE, f"{folder}/all.log"],
+            "a rare text, ms": [*logs, "--grep", RARE],
+            "the errors of a service, ms": [*logs, "--service=shop", "--severity=error"],
         }
         figures |= measure(searches, len(range(0, options.lines, RARITY)), options.passes)
-    figures["search_to_grep"] = figures["search_ms"] / figures["grep_ms"]
-    figures["last_100_growth"] = figures["last_100_ms"] / figures["last_100_of_a_tenth_ms"]
+    figures["a rare text ÷ `grep`"] = figures["a rare text, ms"] / figures["a rare text with `grep`, ms"]
+    figures["the last 100: of all lines ÷ of a tenth"] = figures["the last 100 of all lines, ms"] / figures["the last 100 of a tenth of the lines, ms"]
     return figures
 
 
 def on_a_journal(options: argparse.Namespace) -> dict[str, float]:
     with tempfile.TemporaryDirectory(dir=".") as name, ExitStack() as stack:
         host = journal.Host(stack, options.program, Path(name).resolve(), options.passes)
-        return journal.measure(host, options.journal_lines, options.growth)
+        figures = journal.measure(host, options.journal_lines, options.growth)
+    with tempfile.TemporaryDirectory(dir=".") as name, ExitStack() as stack:
+        return figures | journal.shipping(journal.Host(stack, options.program, Path(name).resolve(), options.passes), seconds=10)
 
 
 def print_table(title: str, figures: dict[str, float]) -> None:
     print(f"| {title} | median | goal |\n| --- | ---: | --- |")
     for name, value in figures.items():
         goal = f"at most {GOALS[name]}: {'met' if value <= GOALS[name] else 'missed'}" if name in GOALS else ""
-        print(f"| {name} | {value:.{2 if value < 1 else 1}f} | {goal} |")
+        print(f"| {name} | {value:.{2 if value < 10 else 1}f} | {goal} |")
     print(flush=True)
 
 
@@ -129,7 +131,7 @@ def main() -> None:
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("--lines", type=int, default=1_000_000, help="on five nodes; 0 leaves that part out")
     parser.add_argument("--journal-lines", type=int, default=320_000, help="0 leaves the journal out")
-    parser.add_argument("--growth", type=int, default=10, help="the rows `grown_…` have this many times the journal's lines; 1 leaves them out")
+    parser.add_argument("--growth", type=int, default=10, help="also search a journal that has grown this many times; 1 leaves that out")
     parser.add_argument("--late", type=float, default=0, metavar="SECONDS", help="the age of the lines on five nodes when they arrive")
     parser.add_argument("--passes", type=int, default=9)
     options = parser.parse_args()

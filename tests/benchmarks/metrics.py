@@ -49,7 +49,7 @@ def running(program: str, folder: Path, nodes: range) -> Iterator[list[int]]:
 
 def processor_s(pids: list[int]) -> float:
     """The time that these processes, and the commands that have ended, have used."""
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids) + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    return sum(map(journal.processor_seconds, pids)) + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
 
 
 def week(options: argparse.Namespace, folder: Path, series: int) -> tuple[float, float]:
