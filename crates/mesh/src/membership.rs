@@ -6,11 +6,12 @@
 //! [selected](bellwether_protocol::gossip_bounds) before it reads them.
 
 mod message;
+mod rest;
 mod rounds;
 mod silent;
 mod transport;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +21,13 @@ use bellwether_message::Source;
 use bellwether_protocol::roster::Gossiped;
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 pub(crate) use self::message::{GossipMessage, without_stand_ins};
+use self::rest::Rest;
 use self::rounds::{RoundTrips, Rounds};
 use self::silent::Silent;
-use self::transport::{Inbox, LinkSocket, LinkTransport, SendGossip, State};
+use self::transport::{Inbox, LinkSocket, LinkTransport, MayRest, SendGossip, State};
 use crate::wakeup_schedule::WakeupSchedule;
 
 /// Maximum number of gossip messages received and not yet handled. When full, a further one is dropped, like a
@@ -53,6 +56,7 @@ pub(crate) struct GossipSettings {
     /// The moments at which this node wakes up. They begin with the first round of gossip.
     pub(crate) wakeups: WakeupSchedule,
     pub(crate) round_trips: RoundTrips,
+    pub(crate) may_rest: MayRest,
 }
 
 /// The gossip of a node.
@@ -64,8 +68,8 @@ pub(crate) struct Gossip {
     running: Mutex<Arc<Running>>,
 }
 
-/// A running instance of chitchat.
-struct Running(ChitchatHandle);
+/// A running instance of chitchat, and the nodes that are [missed](Rest::missed) before it notices.
+struct Running(ChitchatHandle, watch::Receiver<BTreeSet<ChitchatId>>);
 
 impl Gossip {
     /// Starts gossiping. Messages are sent by `send`, and received ones arrive through `inbox`.
@@ -98,10 +102,15 @@ impl Gossip {
             let running = self.running();
             let mut live = running.0.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
             let watching = async {
-                live.mark_changed();
-                while live.changed().await.is_ok() {
-                    let now = gossiped(&live.borrow_and_update());
+                let (mut missed, mut changed) = (running.1.clone(), Ok(()));
+                while changed.is_ok() {
+                    let now = gossiped(&live.borrow_and_update(), &missed.borrow_and_update());
                     on_change(now);
+                    changed = tokio::select! {
+                        biased;
+                        changed = live.changed() => changed,
+                        changed = missed.changed() => changed,
+                    };
                 }
                 std::future::pending::<()>().await;
             };
@@ -180,7 +189,11 @@ impl Running {
             extra_liveness_predicate: None,
         };
         let state = State::default();
+        let (missed, watched) = watch::channel(BTreeSet::new());
         let socket = LinkSocket {
+            rest: Rest::new(config.chitchat_id.clone(), interval, Instant::now()),
+            may_rest: settings.may_rest.clone(),
+            missed,
             send: send.clone(),
             inbox: inbox.clone(),
             state: state.clone(),
@@ -192,7 +205,7 @@ impl Running {
         let handle = chitchat::spawn_chitchat(config, Vec::new(), &transport).await?;
         // Set once: nothing else has the transport.
         let _ = state.set(handle.chitchat());
-        Ok(Self(handle))
+        Ok(Self(handle, watched))
     }
 }
 
@@ -202,8 +215,8 @@ impl Drop for Running {
     }
 }
 
-/// Returns the nodes in chitchat's view, without those that have an invalid node id or address.
-fn gossiped(states: &BTreeMap<ChitchatId, NodeState>) -> Vec<Gossiped> {
+/// Returns the nodes in chitchat's view, without those that are missed or have an invalid node id or address.
+fn gossiped(states: &BTreeMap<ChitchatId, NodeState>, missed: &BTreeSet<ChitchatId>) -> Vec<Gossiped> {
     let usable = |id: &ChitchatId| {
         let address = id.gossip_advertise_addr;
         is_dialable(&address).then_some(Gossiped {
@@ -211,7 +224,11 @@ fn gossiped(states: &BTreeMap<ChitchatId, NodeState>) -> Vec<Gossiped> {
             address,
         })
     };
-    states.keys().filter_map(usable).collect()
+    states
+        .keys()
+        .filter(|id| !missed.contains(id))
+        .filter_map(usable)
+        .collect()
 }
 
 fn is_dialable(address: &SocketAddr) -> bool {
@@ -250,6 +267,7 @@ mod tests {
             interval: Duration::from_secs(1),
             wakeups: WakeupSchedule::default(),
             round_trips: Arc::new(Vec::new),
+            may_rest: Arc::new(|| true),
         };
         let (inbox, received) = mpsc::channel(INBOX);
         let (outbox, sent) = mpsc::channel(INBOX);

@@ -58,6 +58,8 @@ named! {
         ServersFirst = "servers-first",
         /// Holds copies of the trends of series in its history. It depends on settings.
         Trends = "trends",
+        /// Gossips less in a calm mesh, and still finds a dead node as quickly.
+        Rests = "rests",
     }
 }
 

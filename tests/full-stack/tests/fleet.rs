@@ -30,6 +30,8 @@ mod pages;
 mod replaced_seed;
 #[path = "fleet/replacing.rs"]
 mod replacing;
+#[path = "fleet/resting.rs"]
+mod resting;
 #[path = "fleet/stopping.rs"]
 mod stopping;
 #[path = "fleet/trends.rs"]

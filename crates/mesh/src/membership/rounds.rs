@@ -154,6 +154,11 @@ impl Rounds {
         Some(partner.copied().unwrap_or(chosen))
     }
 
+    /// Whether the link to an address was up and short at the last measurement.
+    pub(super) fn is_near(&self, address: SocketAddr) -> bool {
+        self.links.contains(&(address, false))
+    }
+
     /// Whether many links are missing because the mesh is starting.
     fn is_behind(&self) -> bool {
         BEHIND_FOR.contains(&self.lacking_links)

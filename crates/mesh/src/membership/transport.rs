@@ -1,5 +1,6 @@
 //! The transport of chitchat: its messages travel on links. Received ones are filtered before chitchat reads them.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -11,9 +12,11 @@ use bellwether_message::{Epoch, NodeId, Source};
 use bellwether_protocol::gossip_bounds::{admits, entry_bytes};
 use chitchat::transport::{Socket, Transport};
 use chitchat::{Chitchat, ChitchatId, ChitchatMessage, Serializable};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::message::{Entry, GossipMessage};
+use super::rest::Rest;
 use super::rounds::Rounds;
 use super::silent::Silent;
 use super::{Received, is_dialable};
@@ -26,6 +29,9 @@ pub(super) const EMPTY_ACK: [u8; 5] = [0x53, 0xb0, 0, 2, 0];
 /// Sends a gossip message to an address, or drops it. The last parameter returns the epochs that have advertised the
 /// address, as far as gossip knows. They may have ended.
 pub(super) type SendGossip = Arc<dyn Fn(SocketAddr, Vec<u8>, &dyn Fn() -> Vec<Source>) + Send + Sync>;
+
+/// Returns whether all linked nodes know of [rests](Rest). The others would take longer to find a dead node.
+pub(super) type MayRest = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// The gossip messages that have arrived. It outlives an instance of chitchat; one at a time reads it.
 pub(super) type Inbox = Arc<Mutex<mpsc::Receiver<Received>>>;
@@ -51,6 +57,9 @@ pub(super) struct LinkSocket {
     pub(super) inbox: Inbox,
     pub(super) state: State,
     pub(super) rounds: Rounds,
+    pub(super) rest: Rest,
+    pub(super) may_rest: MayRest,
+    pub(super) missed: watch::Sender<BTreeSet<ChitchatId>>,
     pub(super) silent: Silent,
     pub(super) wakeups: WakeupSchedule,
 }
@@ -58,28 +67,14 @@ pub(super) struct LinkSocket {
 #[async_trait]
 impl Socket for LinkSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        let to = match message {
-            ChitchatMessage::Syn { .. } => self.contact(to),
-            _ => Some(to),
-        };
-        let Some(to) = to else { return Ok(()) };
-        // Each link keeps the last message, so it must not have spare capacity.
-        let mut bytes = Vec::with_capacity(message.serialized_len());
-        message.serialize(&mut bytes);
-        if bytes == EMPTY_ACK {
-            return Ok(());
+        match message {
+            ChitchatMessage::Syn { .. } => self.contacts(to).into_iter().for_each(|to| self.send_to(to, &message)),
+            ChitchatMessage::SynAck { .. } => {
+                self.rest.on_asked();
+                self.send_to(to, &message);
+            }
+            _ => self.send_to(to, &message),
         }
-        let bytes = self.silent.leave_out(bytes);
-        let owners = || {
-            let owners: Option<Vec<Source>> = self.read_state(|chitchat| {
-                let known = chitchat.node_states().keys();
-                let at_address = known.filter(|id| id.gossip_advertise_addr == to);
-                let sources = at_address.map(|id| Source::new(&id.node_id, id.generation_id));
-                sources.filter_map(Result::ok).collect()
-            });
-            owners.unwrap_or_default()
-        };
-        (self.send)(to, bytes, &owners);
         Ok(())
     }
 
@@ -100,19 +95,56 @@ impl Socket for LinkSocket {
 }
 
 impl LinkSocket {
-    /// Where to send the digest that chitchat wants to send to an address, if at all. Only live nodes can be left out:
-    /// chitchat contacts others rarely, and they may be back.
-    fn contact(&mut self, to: SocketAddr) -> Option<SocketAddr> {
+    fn send_to(&self, to: SocketAddr, message: &ChitchatMessage) {
+        // Each link keeps the last message, so it must not have spare capacity.
+        let mut bytes = Vec::with_capacity(message.serialized_len());
+        message.serialize(&mut bytes);
+        if bytes == EMPTY_ACK {
+            return;
+        }
+        let bytes = self.silent.leave_out(bytes);
+        let owners = || {
+            let owners: Option<Vec<Source>> = self.read_state(|chitchat| {
+                let known = chitchat.node_states().keys();
+                let at_address = known.filter(|id| id.gossip_advertise_addr == to);
+                let sources = at_address.map(|id| Source::new(&id.node_id, id.generation_id));
+                sources.filter_map(Result::ok).collect()
+            });
+            owners.unwrap_or_default()
+        };
+        (self.send)(to, bytes, &owners);
+    }
+
+    /// Where to send the digest that chitchat wants to send to an address. Only live nodes can be left out: chitchat
+    /// contacts others rarely, and they may be back.
+    fn contacts(&mut self, to: SocketAddr) -> Vec<SocketAddr> {
         let Some(chitchat) = self.state.get().and_then(|state| state.try_lock().ok()) else {
-            return Some(to);
+            return vec![to];
         };
         self.silent.note(chitchat.dead_nodes());
+        let mut contacts = Vec::new();
+        if self.rest.begins_round(Instant::now()) {
+            let with_heartbeat = |id| Some((id, chitchat.node_state(id)?.heartbeat().into()));
+            let may_rest = LazyCell::new(&*self.may_rest);
+            let is_close = |address| self.rounds.is_near(address) && *may_rest;
+            contacts = self
+                .rest
+                .on_round(chitchat.live_nodes().filter_map(with_heartbeat), is_close);
+            let now = self.rest.missed();
+            self.missed
+                .send_if_modified(|missed| std::mem::replace(missed, now) != *missed);
+        }
         let is_live = |address| chitchat.live_nodes().any(|id| id.gossip_advertise_addr == address);
         let counts = (chitchat.node_states().len(), chitchat.live_nodes().count());
-        match is_live(to) {
-            true => self.rounds.contact(to, counts, is_live),
+        contacts.extend(match is_live(to) {
+            // Also called at rest, since it measures the links.
+            true => self
+                .rounds
+                .contact(to, counts, is_live)
+                .filter(|_| !self.rest.is_resting()),
             false => Some(to),
-        }
+        });
+        contacts
     }
 
     /// Reads chitchat's state. Its task does not hold the lock while it sends or receives, and nothing else takes it

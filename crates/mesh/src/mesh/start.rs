@@ -244,19 +244,14 @@ impl Mesh {
                 own: own.clone(),
             });
             shared.set_address_problem(address_problem);
-            let weak = Arc::downgrade(&shared);
-            let round_trips = move || {
-                weak.upgrade()
-                    .map(|shared| shared.links.shortest_round_trips())
-                    .unwrap_or_default()
-            };
             let gossip = GossipSettings {
                 own,
                 advertise,
                 cluster: settings.cluster,
                 interval: settings.gossip_interval,
                 wakeups,
-                round_trips: Arc::new(round_trips),
+                round_trips: reading_links(&shared, Links::shortest_round_trips),
+                may_rest: reading_links(&shared, |links| links.all_have(Feature::Rests)),
             };
             let weak = Arc::downgrade(&shared);
             let send = move |to, message, owners: &dyn Fn() -> Vec<Source>| {
@@ -290,6 +285,15 @@ impl Mesh {
             Ok(this)
         })
     }
+}
+
+/// Lets gossip read the links, without keeping the mesh alive.
+fn reading_links<T: Default + 'static>(
+    shared: &Arc<Shared>,
+    read: fn(&Links) -> T,
+) -> Arc<dyn Fn() -> T + Send + Sync> {
+    let weak = Arc::downgrade(shared);
+    Arc::new(move || weak.upgrade().map(|shared| read(&shared.links)).unwrap_or_default())
 }
 
 /// Chooses the addresses of the node, and listens by `bind`. Also returns why other hosts cannot reach it yet.
