@@ -5,9 +5,9 @@ use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
-use bellwether::publishing::{PublishedOnce, Searched};
+use bellwether::publishing::{PublishedOnce, Searched, Wakeups};
 use bellwether::streams::APPENDED_AS;
-use bellwether::{Confirm, Draft, Instance, Node, Timestamp, Topic};
+use bellwether::{Confirm, ContentType, Draft, Instance, Node, Timestamp, Topic};
 use bellwether_access::Session;
 use serde_json::value::RawValue;
 
@@ -18,6 +18,10 @@ use crate::refusal::{Reason, Refusal};
 /// Maximum depth of lists and objects in a JSON payload. Common parsers read 128 levels, of which the JSON around a
 /// payload needs some.
 const MAX_JSON_DEPTH: usize = 120;
+
+/// Number of messages that are published under one lock of their instance, and the size of the largest in bytes.
+const TOGETHER: usize = 64;
+const TOGETHER_PAYLOAD_BYTES: usize = 4 * 1024;
 
 /// A message, its instance, and the options of its publisher.
 #[derive(Debug)]
@@ -39,6 +43,55 @@ impl Publication {
         let searched = self.search(node, session).await?;
         let _checked = self.admit(&searched, node, session).await?;
         self.publish_admitted(searched, node, session).await
+    }
+
+    /// Publishes messages like this one at once, with payloads whose content type was [detected](ContentType::detect). Returns
+    /// how many. It stops at the first that may have to wait or be refused: [publish](Self::publish) that one by itself.
+    pub fn publish_together<'a>(
+        &self,
+        payloads: impl Iterator<Item = (&'a ContentType, &'a [u8])>,
+        node: &Node,
+        session: &Session,
+    ) -> usize {
+        let (instance, limits, mut payloads) = (self.instance, session.limits(), payloads.peekable());
+        let has_rate = limits.messages_per_second.is_some() || limits.bytes_per_second.is_some();
+        let Some(&(content_type, _)) = payloads.peek().filter(|_| !has_rate && self.is_plain(node, session)) else {
+            return 0;
+        };
+        let most = TOGETHER_PAYLOAD_BYTES
+            .min(limits.payload_bytes)
+            .min(node.max_payload_bytes(instance));
+        let alike = Vec::from_iter(payloads.map_while(|(its_type, payload)| {
+            let fits = its_type == content_type && payload.len() <= most;
+            (fits && (!its_type.is_json() || check_json_depth(payload).is_ok())).then_some(payload)
+        }));
+        let mut draft = self.draft.clone().payload(content_type.clone(), Vec::new());
+        let (mut published, mut wakeups) = (0, Wakeups::default());
+        for part in alike.chunks(TOGETHER) {
+            let count = node
+                .publish_run(instance, &mut draft, part.iter().copied(), &mut wakeups)
+                .0
+                .count();
+            published += count;
+            if count < part.len() {
+                break;
+            }
+        }
+        published
+    }
+
+    /// Whether the client may publish such messages, and the node neither reads them nor waits for anything.
+    fn is_plain(&self, node: &Node, session: &Session) -> bool {
+        let (instance, draft) = (self.instance, &self.draft);
+        instance == Instance::Events
+            && self.assurance == Assurance::default()
+            && draft.headers.is_empty()
+            && draft.reply_to.is_none()
+            && !node.is_on_disk(instance)
+            && node.event_types().of(instance, draft).is_none()
+            && look_alike_warning(instance, draft).is_none()
+            && check_not_of_process(node, instance, &draft.topic).is_ok()
+            && session.caller().may_publish(instance, draft.topic.as_str()).is_ok()
     }
 
     /// Checks the client's permission and the message, and then whether another node has it already.
@@ -242,7 +295,15 @@ fn receipt_of(accepted: Result<AcceptedLater, LaterError>) -> Result<PublishRece
 /// # Errors
 /// [`Reason::BadJson`]
 pub fn check_json_depth(json: &[u8]) -> Result<(), Refusal> {
-    if json.len() <= 2 * MAX_JSON_DEPTH {
+    // The compiler counts with vector instructions if the sum fits into a byte.
+    let opened_in = |part: &[u8]| {
+        part.iter().fold(0_u8, |sum, byte| {
+            sum.wrapping_add(u8::from((*byte == b'[') | (*byte == b'{')))
+        })
+    };
+    if json.len() <= 2 * MAX_JSON_DEPTH
+        || json.chunks(128).map(opened_in).map(usize::from).sum::<usize>() <= MAX_JSON_DEPTH
+    {
         return Ok(());
     }
     let (mut depth, mut in_text, mut is_escaped) = (0_usize, false, false);

@@ -29,6 +29,9 @@ pub(crate) const MAX_LIST_ITEMS: usize = 100_000;
 const MAX_ERRORS: usize = 10;
 /// Records that are published before other clients have their turn.
 const TURN_RECORDS: usize = 128;
+/// Records and bytes that are collected to be published together. That takes about as long as a turn of single records.
+const RUN_RECORDS: usize = 512;
+const RUN_BYTES: usize = 128 * 1024;
 
 /// How a body is divided into records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -136,16 +139,14 @@ impl<'a> Records<'a> {
                 Some(piece) => lines.push(piece),
                 None => lines.end(),
             }
-            while let Some((number, line)) = lines.next_line() {
-                match line {
-                    Line::Whole(text) if text.trim_ascii().is_empty() => {}
-                    Line::Whole(text) => self.start(number, Ok(like(model, text))).await?,
-                    Line::TooLong { limit } => {
-                        let words = format!("the line has more than {limit} bytes (`max_payload_bytes`)");
-                        self.start(number, Err(Refusal::new(Reason::TooLarge, words))).await?;
-                    }
+            let records = std::iter::from_fn(|| lines.next_line()).filter_map(|(number, line)| match line {
+                Line::Whole(text) => (!text.trim_ascii().is_empty()).then_some((number, Ok(text))),
+                Line::TooLong { limit } => {
+                    let words = format!("the line has more than {limit} bytes (`max_payload_bytes`)");
+                    Some((number, Err(Refusal::new(Reason::TooLarge, words))))
                 }
-            }
+            });
+            self.start_all(model, records).await?;
             if piece.is_none() {
                 return Ok(());
             }
@@ -166,15 +167,72 @@ impl<'a> Records<'a> {
             Ok((whole, spans))
         });
         let (whole, spans) = items.await?;
-        for (span, number) in spans.into_iter().zip(1..) {
+        let records = spans.into_iter().zip(1..).map(|(span, number)| {
             let item = whole.slice(span.range());
             let text = item
                 .starts_with(b"\"")
                 .then(|| serde_json::from_slice::<String>(&item).ok());
-            self.start(number, Ok(like(model, text.flatten().map_or(item, Bytes::from))))
-                .await?;
+            (number, Ok(text.flatten().map_or(item, Bytes::from)))
+        });
+        self.start_all(model, records).await
+    }
+
+    /// Starts to publish records with their numbers, each like `model`.
+    async fn start_all(
+        &mut self,
+        model: &Publication,
+        records: impl Iterator<Item = (u64, Result<Bytes, Refusal>)>,
+    ) -> Result<(), Refusal> {
+        let (mut run, mut bytes) = (Vec::new(), 0);
+        for (number, record) in records {
+            // A line that is not the JSON which its request announces is still worth keeping.
+            let added = record.map(|payload| {
+                bytes += payload.len();
+                run.push((number, ContentType::detect(&payload), payload));
+            });
+            if added.is_err() || run.len() >= RUN_RECORDS || bytes >= RUN_BYTES {
+                self.start_run(model, &run).await?;
+                run.clear();
+                bytes = 0;
+            }
+            if let Err(refusal) = added {
+                self.start(number, Err(refusal)).await?;
+            }
+        }
+        self.start_run(model, &run).await
+    }
+
+    /// Publishes as many records together as possible, and starts the others one by one.
+    async fn start_run(&mut self, model: &Publication, mut run: &[(u64, ContentType, Bytes)]) -> Result<(), Refusal> {
+        while let [(number, content_type, payload), ..] = run {
+            poll_fn(|context| self.poll_capacity(context)).await?;
+            poll_fn(|context| self.turn.poll_next(context)).await;
+            let together = self.publish_together(model, run);
+            if together == 0 {
+                let publication = Publication {
+                    instance: model.instance,
+                    draft: model.draft.clone().payload(content_type.clone(), &payload[..]),
+                    assurance: model.assurance.clone(),
+                };
+                self.start(*number, Ok(publication)).await?;
+            }
+            run = &run[together.max(1)..];
         }
         Ok(())
+    }
+
+    fn publish_together(&mut self, model: &Publication, run: &[(u64, ContentType, Bytes)]) -> usize {
+        // The first record goes alone. If the client is refused, the node would otherwise count each refusal twice.
+        if self.tally.published == 0 || !self.pending.is_empty() || !self.headers.is_empty() {
+            return 0;
+        }
+        let payloads = run
+            .iter()
+            .map(|(_, content_type, payload)| (content_type, &payload[..]));
+        let published = model.publish_together(payloads, &self.api.node, self.client.session());
+        self.tally.published += published as u64;
+        self.turn.count_work(published);
+        published
     }
 
     /// Starts to publish a record, once there is capacity. Fails if an earlier record may succeed when it is repeated.
@@ -239,16 +297,6 @@ impl<'a> Records<'a> {
             capacity = self.pending.poll_capacity(context);
         }
         capacity.map(Ok)
-    }
-}
-
-/// A message like `model`, with a record as its payload.
-fn like(model: &Publication, record: Bytes) -> Publication {
-    Publication {
-        instance: model.instance,
-        // A line that is not the JSON which its request announces is still worth keeping.
-        draft: model.draft.clone().payload(ContentType::detect(&record), record),
-        assurance: model.assurance.clone(),
     }
 }
 

@@ -29,6 +29,10 @@ impl SharedHeaders {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.key.is_none() && self.trace_context.is_empty()
+    }
+
     /// Adds the trace context to the message with this number, and a key of its own: no two messages may have the same.
     pub(crate) fn apply_to(&self, publication: &mut Publication, number: u64) {
         publication.assurance.request_key = self.key.as_ref().map(|key| format!("{key}/{number}"));

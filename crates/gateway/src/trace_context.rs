@@ -29,6 +29,10 @@ impl TraceContext {
         context
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.headers.is_empty()
+    }
+
     fn keep(&mut self, name: &str, value: &[u8]) -> bool {
         std::str::from_utf8(value).is_ok_and(|value| self.headers.push(name, value).is_ok())
     }

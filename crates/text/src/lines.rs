@@ -1,5 +1,7 @@
 //! Lines of limited length.
 
+use std::io::BufRead;
+
 use bytes::{Bytes, BytesMut};
 
 use crate::encoding::Decoder;
@@ -111,8 +113,9 @@ impl Lines {
     }
 
     fn end_of_next(&self) -> Option<usize> {
-        let end = self.buffer[self.searched..].iter().position(|byte| *byte == b'\n');
-        end.map(|end| self.searched + end)
+        // Unlike `position`, this compares many bytes at once.
+        let skipped = (&self.buffer[self.searched..]).skip_until(b'\n').ok()?;
+        Some(self.searched + skipped.checked_sub(1)?).filter(|end| self.buffer[*end] == b'\n')
     }
 
     /// The next line, with its number. One that is too long is returned at once, and its rest skipped.

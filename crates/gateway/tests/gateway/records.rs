@@ -106,6 +106,48 @@ async fn a_batch_is_a_success_only_if_something_is_published_and_a_repetition_is
 }
 
 #[tokio::test]
+async fn each_record_of_a_long_batch_is_checked_and_keeps_its_place() {
+    let (server, mut lines) = TestServer::subscribed("pattern=events/web").await;
+    let record = |number: usize| match number {
+        200 => "x".repeat(MAX_PAYLOAD_BYTES + 1),
+        400 => "[".repeat(121) + &"]".repeat(121),
+        300..500 => format!("[{number}]"),
+        _ => format!("line {number}"),
+    };
+    let body = Vec::from_iter((1..=900).map(record)).join("\n");
+    let answer = server
+        .client()
+        .await
+        .post("/v1/publish/events/web", NDJSON, body)
+        .await
+        .json();
+    answer.assert_has(json!({"published": 898, "failed": 2}));
+    answer["errors"][0].assert_has(json!({"record": 200, "reason": "too_large"}));
+    answer["errors"][1].assert_has(json!({"record": 400, "reason": "bad_json"}));
+    for text in (1..=900).filter(|number| ![200, 400].contains(number)).map(record) {
+        let mut line = lines.next_json().await;
+        while line.get("id").is_none() {
+            line = lines.next_json().await;
+        }
+        assert_eq!(line["payload"], serde_json::from_str(&text).unwrap_or(json!(text)));
+    }
+}
+
+#[tokio::test]
+async fn the_size_limit_of_a_client_holds_within_a_batch() {
+    let mut limits = Limits::default();
+    limits.payload_bytes = 3;
+    let server = server(Policy::closed().with_limits(limits)).await;
+    let mut client = server.client_with(&grant(&["events:*"], &[])).await;
+    let answer = client
+        .post("/v1/publish/events/web", NDJSON, "a\nb\nlong\nc\n")
+        .await
+        .json();
+    answer.assert_has(json!({"published": 3, "failed": 1}));
+    assert_eq!(server.published(Instance::Events), 3);
+}
+
+#[tokio::test]
 async fn a_batch_above_the_rate_of_its_client_is_slowed_down_and_not_refused() {
     let mut limits = Limits::default();
     limits.messages_per_second = Some(100);
