@@ -125,7 +125,10 @@ impl Lines {
         let (sender, pieces) = mpsc::channel(1);
         std::thread::spawn(move || {
             let read = packed::unpacked(source).and_then(|mut content| {
-                while read_piece(&mut content)?.is_some_and(|piece| sender.blocking_send(Ok(piece)).is_ok()) {}
+                let mut buffer = vec![0; READ_BYTES];
+                while read_piece(&mut content, &mut buffer)?
+                    .is_some_and(|piece| sender.blocking_send(Ok(piece)).is_ok())
+                {}
                 Ok(())
             });
             if let Err(err) = read {
@@ -165,16 +168,14 @@ impl Lines {
 }
 
 /// Waits for some bytes; `None` at the end.
-fn read_piece(source: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
-    let mut piece = vec![0; READ_BYTES];
+fn read_piece(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<Option<Vec<u8>>> {
     let bytes = loop {
-        match source.read(&mut piece) {
+        match source.read(buffer) {
             Err(err) if err.kind() == ErrorKind::Interrupted => {}
             read => break read?,
         }
     };
-    piece.truncate(bytes);
-    Ok((bytes > 0).then_some(piece))
+    Ok((bytes > 0).then(|| buffer[..bytes].to_vec()))
 }
 
 #[cfg(test)]

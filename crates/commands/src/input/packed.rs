@@ -32,7 +32,7 @@ pub(super) fn unpacked(mut source: impl Read + 'static) -> io::Result<Box<dyn Re
             Some((magic, format)) if magic.len() <= head.len() => break Some(format),
             Some(_) => {}
         }
-        match super::read_piece(&mut source)? {
+        match super::read_piece(&mut source, &mut vec![0; super::READ_BYTES])? {
             Some(piece) => head.extend(piece),
             None => return Ok(Box::new(Cursor::new(head))),
         }

@@ -12,7 +12,7 @@ use bellwether_client::{CallError, PublishError, Published};
 use bellwether_message::{ContentType, Draft};
 use bellwether_text::Line;
 use tokio::process::{Child, Command};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::cursor_file::CursorFile;
 use self::record::{Record, boot_of, lasting_part, shortened};
@@ -26,6 +26,8 @@ use crate::systemd::Systemd;
 
 /// Time for the node to answer the last records after a signal. Without an answer, the next run sends them again.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// Time for which a record waits for further ones. `journalctl` writes them one by one, and a request costs as much as ten records.
+const COLLECT_FOR: Duration = Duration::from_millis(50);
 
 /// Publishes records until a signal arrives.
 pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), Failure> {
@@ -81,7 +83,7 @@ async fn is_usable(cursor: &str) -> bool {
 async fn first_record(cursor: Option<&str>, matches: &[&str]) -> Option<String> {
     let (_journalctl, mut lines) = read(cursor, matches).ok()?;
     match lines.next().await.ok()?? {
-        Line::Whole(line) => Record::parse(line).cursor,
+        Line::Whole(line) => Record::parse(&line).cursor,
         _ => None,
     }
 }
@@ -151,13 +153,14 @@ impl Shipper<'_> {
         }
     }
 
-    /// Publishes this line and the lines that have arrived with it, and then moves the cursor.
+    /// Publishes this line and the lines that follow it closely, and then moves the cursor.
     async fn ship_from(&mut self, first: Line) -> Result<(), Failure> {
         let mut batch = PendingBatch::default();
         let mut last = self.add(first, &mut batch);
+        let until = Instant::now() + COLLECT_FOR;
         while batch.has_capacity()
-            && self.lines.has_next()
-            && let Some(line) = self.lines.next().await.context("cannot read the journal")?
+            && let Ok(next) = timeout_at(until, self.lines.next()).await
+            && let Some(line) = next.context("cannot read the journal")?
         {
             last = self.add(line, &mut batch).or(last);
         }
@@ -191,7 +194,7 @@ impl Shipper<'_> {
             batch.has_long_line = true;
             return None;
         };
-        let record = Record::parse(line);
+        let record = Record::parse(&line);
         match self.expected_first.take_if(|_| record.cursor.is_some()) {
             None => {}
             Some(published) if record.is_at(&published) => return None,
@@ -202,10 +205,7 @@ impl Shipper<'_> {
         }
         if !record.is_own_debug_line {
             batch.bytes += record.payload.len();
-            let draft = self
-                .template
-                .clone()
-                .payload(ContentType::detect(&record.payload), record.payload);
+            let draft = self.template.clone().payload(record.content_type, record.payload);
             batch.drafts.push((self.options.instance(), draft));
         }
         record.cursor

@@ -1,48 +1,110 @@
 //! A record in the [JSON of the journal](https://systemd.io/JOURNAL_EXPORT_FORMATS/).
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::fmt;
 
 use bellwether::catalogue::log_record::decoded;
-use bytes::Bytes;
+use bellwether_message::ContentType;
+use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::{RawValue, to_raw_value};
 
 /// What stays of each field of a record that is too large for the node.
 const SHORT_FIELD_BYTES: usize = 16 * 1024;
 const MESSAGE: &str = "MESSAGE";
 
-type Fields = BTreeMap<String, Box<RawValue>>;
+/// Most records have fewer fields.
+const USUAL_FIELDS: usize = 40;
+
+/// The fields of a record by name. `journalctl` writes them in a random order; sorted, they take a third less in packed history.
+struct Fields<'a>(Vec<(&'a str, Cow<'a, RawValue>)>);
+
+impl<'a> Fields<'a> {
+    /// `None` unless the line is an object whose names need no escapes, as those of the journal.
+    fn of(line: &'a [u8]) -> Option<Self> {
+        let mut json = serde_json::Deserializer::from_str(str::from_utf8(line).ok()?);
+        let mut fields = json.deserialize_map(Self(Vec::with_capacity(USUAL_FIELDS))).ok()?;
+        json.end().ok()?;
+        fields.0.sort_by_key(|(name, _)| *name);
+        Some(fields)
+    }
+
+    fn get(&self, wanted: &str) -> Option<&RawValue> {
+        self.0
+            .iter()
+            .find(|(name, _)| *name == wanted)
+            .map(|(_, value)| &**value)
+    }
+
+    fn to_json(&self) -> Vec<u8> {
+        let bytes = self
+            .0
+            .iter()
+            .map(|(name, value)| name.len() + value.get().len() + r#""":,"#.len());
+        let mut json = String::with_capacity(bytes.sum::<usize>() + 1);
+        json.push('{');
+        for (name, value) in &self.0 {
+            let begin = if json.len() == 1 { "\"" } else { ",\"" };
+            json.extend([begin, name, "\":", value.get()]);
+        }
+        json.push('}');
+        json.into_bytes()
+    }
+}
+
+impl<'a> Visitor<'a> for Fields<'a> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry()? {
+            self.0.push((name, Cow::Borrowed(value)));
+        }
+        Ok(self)
+    }
+}
 
 pub(super) struct Record {
     /// `None` for a line that is no record.
     pub(super) cursor: Option<String>,
-    pub(super) payload: Bytes,
+    pub(super) content_type: ContentType,
+    pub(super) payload: Vec<u8>,
     /// At the levels debug and trace, publishing can make a node log. Publishing these lines would never end.
     pub(super) is_own_debug_line: bool,
 }
 
 impl Record {
-    pub(super) fn parse(line: Bytes) -> Self {
-        let mut fields: Fields = serde_json::from_slice(&line).unwrap_or_default();
-        let field = |name: &str| text_of(fields.get(name)?);
-        let (cursor, message) = (field("__CURSOR"), field(MESSAGE));
-        let is_own = ["_COMM", "SYSLOG_IDENTIFIER"]
-            .into_iter()
-            .filter_map(field)
-            .any(|name| name == "bellwether");
+    pub(super) fn parse(line: &[u8]) -> Self {
+        let Some(mut fields) = Fields::of(line) else {
+            return Self {
+                cursor: None,
+                content_type: ContentType::detect(line),
+                payload: line.to_vec(),
+                is_own_debug_line: false,
+            };
+        };
+        let names = ["_COMM", "SYSLOG_IDENTIFIER"].map(|name| fields.get(name).map(RawValue::get));
+        let own_message = fields
+            .get(MESSAGE)
+            .filter(|_| names.contains(&Some(r#""bellwether""#)))
+            .and_then(text_of);
         // The level follows the time.
-        let level = message.as_deref().and_then(|text| text.split_whitespace().nth(1));
-        let is_own_debug_line = is_own && matches!(level, Some("DEBUG" | "TRACE"));
-        if let Some(bytes) = fields.get_mut(MESSAGE).filter(|raw| raw.get().starts_with('['))
-            && let Some(text) = message.and_then(|text| to_raw_value(&text).ok())
-        {
-            *bytes = text;
+        let level = own_message.as_deref().and_then(|text| text.split_whitespace().nth(1));
+        for (name, value) in &mut fields.0 {
+            if *name == MESSAGE
+                && value.get().starts_with('[')
+                && let Some(text) = text_of(value).and_then(|text| to_raw_value(&text).ok())
+            {
+                *value = Cow::Owned(text);
+            }
         }
-        // `journalctl` writes the fields in a random order. Sorted, they take a third less in packed history.
-        let sorted = serde_json::to_vec(&fields).ok().filter(|_| !fields.is_empty());
         Self {
-            cursor,
-            payload: sorted.map_or(line, Bytes::from),
-            is_own_debug_line,
+            cursor: fields.get("__CURSOR").and_then(text_of),
+            content_type: ContentType::Json,
+            payload: fields.to_json(),
+            is_own_debug_line: matches!(level, Some("DEBUG" | "TRACE")),
         }
     }
 
@@ -64,15 +126,16 @@ pub(super) fn boot_of(cursor: &str) -> Option<&str> {
 
 /// A record with only the beginnings of its long fields.
 pub(super) fn shortened(payload: &[u8]) -> Option<Vec<u8>> {
-    let mut fields: Fields = serde_json::from_slice(payload).ok()?;
-    for field in fields.values_mut() {
+    let mut fields = Fields::of(payload)?;
+    for (_, field) in &mut fields.0 {
         let text = text_of(field).unwrap_or_else(|| field.get().to_owned());
         let (kept, rest) = text.split_at(text.floor_char_boundary(SHORT_FIELD_BYTES));
         if !rest.is_empty() {
-            *field = to_raw_value(&format!("{kept}… ({} more bytes are in the journal)", rest.len())).ok()?;
+            let short = format!("{kept}… ({} more bytes are in the journal)", rest.len());
+            *field = Cow::Owned(to_raw_value(&short).ok()?);
         }
     }
-    serde_json::to_vec(&fields).ok()
+    Some(fields.to_json())
 }
 
 /// A field with colours, or with bytes that are no UTF-8, is a list of numbers.
@@ -97,7 +160,7 @@ mod tests {
             (json!(["one", "two"]), json!(["one", "two"])),
             (json!("[1]"), json!("[1]")),
         ] {
-            let record = Record::parse(json!({"__CURSOR": "c", "MESSAGE": given}).to_string().into());
+            let record = Record::parse(json!({"__CURSOR": "c", "MESSAGE": given}).to_string().as_bytes());
             let payload: Value = serde_json::from_slice(&record.payload).unwrap();
             assert_eq!(payload, json!({"__CURSOR": "c", "MESSAGE": expected}));
         }
@@ -113,7 +176,7 @@ mod tests {
         ] {
             let line = json!({"_COMM": program, "MESSAGE": format!("2026-01-01T00:00:00.000000Z {level} a: b")});
             assert_eq!(
-                Record::parse(line.to_string().into()).is_own_debug_line,
+                Record::parse(line.to_string().as_bytes()).is_own_debug_line,
                 expected,
                 "{line}"
             );
@@ -125,8 +188,11 @@ mod tests {
         for (line, expected) in [
             (r#"{"_PID":"1", "B":[1],"A":null}"#, r#"{"A":null,"B":[1],"_PID":"1"}"#),
             ("-- x", "-- x"),
+            ("{}", "{}"),
+            (r#"{"B":1,"A":2} x"#, r#"{"B":1,"A":2} x"#),
+            (r#"{"B\"":1,"A":2}"#, r#"{"B\"":1,"A":2}"#),
         ] {
-            assert_eq!(Record::parse(line.into()).payload, expected);
+            assert_eq!(Record::parse(line.as_bytes()).payload, expected.as_bytes());
         }
     }
 }
