@@ -89,6 +89,13 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Any error of the file system. Writes since the last sync may be lost, and another sync that succeeds does not
     /// mean that it is there: Linux drops the pages that it could not write.
     fn sync(&self) -> io::Result<()>;
+
+    /// Lets this many zeros, and nothing else, follow the first `end` bytes. A sync of bytes that replace them need not
+    /// write the size of the file. It is only for speed, so a disk may ignore it.
+    #[doc(hidden)]
+    fn pad(&self, _end: u64, _zeros: usize) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Reads a small file.

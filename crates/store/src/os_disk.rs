@@ -189,6 +189,11 @@ impl DiskFile for OsFile {
         // Also writes the new size of the file, without which its end could not be read.
         self.0.sync_data()
     }
+
+    fn pad(&self, end: u64, zeros: usize) -> io::Result<()> {
+        self.0.write_all_at(&vec![0; zeros], end)?;
+        self.0.set_len(end + zeros as u64)
+    }
 }
 
 #[cfg(test)]

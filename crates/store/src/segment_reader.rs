@@ -211,7 +211,11 @@ impl SegmentReader {
             let Some(next) = self.find_record(at + 1)? else {
                 return Ok(None);
             };
-            at = next;
+            // Another process may have written both groups meanwhile, over zeros that it had written ahead.
+            self.read_at(&mut bytes, at)?;
+            if Record::decode(&bytes, self.header.salt, at).is_none() {
+                at = next;
+            }
         }
     }
 

@@ -206,7 +206,7 @@ impl StreamCopy {
     /// Any error of the file system, and files of a later program.
     pub fn open(disk: Arc<dyn Disk>, folder: PathBuf, writer: NodeId, salt: u64) -> io::Result<Self> {
         let log = FeedLog::open_copy(disk, folder, writer)?;
-        let writer = FeedWriter::new(log.clone(), salt);
+        let writer = FeedWriter::of_stream(log.clone(), salt);
         let last = log.last_group()?;
         if let Some(last) = &last {
             writer.write_again(last).map_err(io::Error::other)?;
@@ -322,6 +322,7 @@ impl StreamCopy {
             return Ok(());
         }
         let last = last.min(self.last);
+        self.writer.close();
         self.shared.while_changing(|changes| changes.cuts += 1);
         self.shared.forget_damaged(last + 1, u64::MAX);
         let kept = self.log.segment_of(last);
@@ -332,7 +333,7 @@ impl StreamCopy {
                 self.shared.delete(segment)?;
             }
         }
-        (self.writer, self.epoch) = (FeedWriter::new(self.log.clone(), self.salt), None);
+        (self.writer, self.epoch) = (FeedWriter::of_stream(self.log.clone(), self.salt), None);
         if let Some(kept) = kept {
             let reader = self.log.try_open(&kept)?.map_err(io::Error::other)?;
             self.writer.end(&reader.header.stream, last).map_err(io::Error::other)?;
@@ -368,6 +369,7 @@ impl StreamCopy {
 
 impl Drop for StreamCopy {
     fn drop(&mut self) {
+        self.writer.close();
         self.shared.close_files();
     }
 }

@@ -214,7 +214,7 @@ impl StreamLog {
             epoch: origin.epoch.max(after),
         };
         let log = FeedLog::open(disk, folder, Arc::new(source.clone()))?;
-        let writer = FeedWriter::new(log.clone(), salt);
+        let writer = FeedWriter::of_stream(log.clone(), salt);
         let last = log.last_group()?;
         if let Some(last) = &last {
             // After a crash or a failed sync, the page cache may have more than the disk.
@@ -592,7 +592,7 @@ impl StreamWriter {
     /// # Errors
     /// Any error of the file system. The newest files are still there.
     pub fn delete_files(&mut self) -> io::Result<()> {
-        self.writer = FeedWriter::new(self.log.0.clone(), self.salt);
+        self.writer = FeedWriter::of_stream(self.log.0.clone(), self.salt);
         self.forget_newest();
         let _changes = self.log.1.changes.lock();
         while let Some(first) = self.log.0.first_segment() {

@@ -116,4 +116,8 @@ impl DiskFile for WatchedFile {
     fn sync(&self) -> io::Result<()> {
         self.health.watch(&self.path, || self.file.sync())
     }
+
+    fn pad(&self, end: u64, zeros: usize) -> io::Result<()> {
+        self.health.watch(&self.path, || self.file.pad(end, zeros))
+    }
 }

@@ -17,6 +17,11 @@ use crate::segment_reader::is_out_of_descriptors;
 
 /// Interval at which it is checked whether the file that is written still exists.
 const FIND_INTERVAL: Duration = Duration::from_secs(1);
+/// The file of a stream gets this many zeros ahead of its end, after [`AHEAD_AFTER`] writes in a row of at most [`SMALL_BYTES`].
+/// For larger writes, the zeros cost more than they save.
+const AHEAD_BYTES: usize = 64 * 1024;
+const AHEAD_AFTER: u32 = 64;
+const SMALL_BYTES: usize = 4 * 1024;
 
 /// Writes the feed of the present epoch. There is one writer for each [`FeedLog`].
 #[derive(Debug)]
@@ -33,6 +38,7 @@ pub struct FeedWriter {
     found_at: Option<Instant>,
     /// The bytes to write next; kept for their memory.
     buffer: Vec<u8>,
+    writes_ahead: bool,
 }
 
 #[derive(Debug)]
@@ -40,6 +46,42 @@ struct OpenFile {
     file: Box<dyn DiskFile>,
     segment: Segment,
     key: KeyId,
+    small_writes: u32,
+    /// End of the zeros that were written ahead.
+    ahead: u64,
+}
+
+impl OpenFile {
+    fn new(file: Box<dyn DiskFile>, segment: Segment, key: KeyId) -> Self {
+        Self {
+            file,
+            segment,
+            key,
+            small_writes: 0,
+            ahead: 0,
+        }
+    }
+
+    /// Called before a write of this many bytes. That write reports it if the disk is full or broken.
+    fn write_ahead(&mut self, bytes: usize) {
+        self.small_writes = if bytes <= SMALL_BYTES {
+            self.small_writes.saturating_add(1)
+        } else {
+            0
+        };
+        if self.small_writes > AHEAD_AFTER && self.segment.bytes + bytes as u64 > self.ahead {
+            let _ = self.file.pad(self.segment.bytes, AHEAD_BYTES);
+            self.ahead = self.segment.bytes + AHEAD_BYTES as u64;
+        }
+    }
+
+    /// Removes the zeros. If they stay, they are read like an unfinished write before a power failure.
+    fn trim(&mut self) {
+        self.small_writes = 0;
+        if std::mem::take(&mut self.ahead) > self.segment.bytes {
+            let _ = self.file.pad(self.segment.bytes, 0);
+        }
+    }
 }
 
 /// Consecutive messages of the feed that are synced together.
@@ -80,6 +122,15 @@ impl FeedWriter {
             latest: Timestamp::from_millis(i64::MIN),
             found_at: None,
             buffer: Vec::new(),
+            writes_ahead: false,
+        }
+    }
+
+    /// Creates a writer that [writes ahead](DiskFile::pad). Other feeds must not: after a crash, their end would be in doubt.
+    pub(crate) fn of_stream(log: FeedLog, salt: u64) -> Self {
+        Self {
+            writes_ahead: true,
+            ..Self::new(log, salt)
         }
     }
 
@@ -120,8 +171,17 @@ impl FeedWriter {
     fn file_for(&mut self, group: &Group<'_>, file_bytes: u64) -> Result<Option<OpenFile>, WriteError> {
         self.buffer.clear();
         self.reopen()?;
-        let file = self.file.take();
-        Ok(file.filter(|file| file.key == group.stream.key && file.segment.bytes < file_bytes))
+        let file = self
+            .file
+            .take_if(|file| file.key == group.stream.key && file.segment.bytes < file_bytes);
+        self.leave_file();
+        Ok(file)
+    }
+
+    fn trim(&mut self) {
+        if let Some(file) = &mut self.file {
+            file.trim();
+        }
     }
 
     /// Continues after a group that another writer has written, in the same epoch or an earlier one. `latest` is the
@@ -133,11 +193,13 @@ impl FeedWriter {
 
     /// Lets the next group begin a new file.
     pub(crate) fn leave_file(&mut self) {
+        self.trim();
         (self.file, self.closed) = (None, None);
     }
 
     /// Frees the file descriptor and the buffer until the next group.
     pub(crate) fn close(&mut self) {
+        self.trim();
         if let Some(OpenFile { segment, key, .. }) = self.file.take() {
             (self.closed, self.buffer) = (Some((segment, key)), Vec::new());
         }
@@ -152,7 +214,7 @@ impl FeedWriter {
             ErrorKind::NotFound => WriteError::new(FIND, path, err),
             _ => WriteError::new("open", path, err),
         })?;
-        (self.file, self.closed) = (Some(OpenFile { file, segment, key }), None);
+        (self.file, self.closed) = (Some(OpenFile::new(file, segment, key)), None);
         Ok(())
     }
 
@@ -204,6 +266,7 @@ impl FeedWriter {
             latest: self.latest,
             frames: &[],
         };
+        self.trim();
         self.append(&end, u64::MAX)
     }
 
@@ -222,11 +285,12 @@ impl FeedWriter {
         let header = header.encode();
         self.buffer.extend_from_slice(&header);
         self.buffer.extend_from_slice(&header);
-        Ok(OpenFile {
-            file: file.map_err(|source| WriteError::new("create", path, source))?,
-            segment: Segment::new((epoch, group.first), 0),
-            key: group.stream.key,
-        })
+        let file = file.map_err(|source| WriteError::new("create", path, source))?;
+        Ok(OpenFile::new(
+            file,
+            Segment::new((epoch, group.first), 0),
+            group.stream.key,
+        ))
     }
 
     /// Writes the buffer, and groups behind it, to the end of a file.
@@ -256,6 +320,9 @@ impl FeedWriter {
             },
             self.link,
         );
+        if self.writes_ahead {
+            file.write_ahead(self.buffer.len());
+        }
         let stored = self.store(&file, || {
             on_written(Unsynced {
                 segment,

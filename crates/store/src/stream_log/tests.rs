@@ -22,13 +22,17 @@ struct Open {
 
 impl Open {
     fn new(disk: &RecordedDisk) -> Self {
+        Self::on(Arc::new(disk.clone()), Path::new(FOLDER))
+    }
+
+    fn on(disk: Arc<dyn Disk>, folder: &Path) -> Self {
         let origin = StreamOrigin {
             cluster: "c".to_owned(),
             instance: Instance::Events,
             writer: NodeId::new("stream-1").unwrap(),
             epoch: Epoch(5),
         };
-        let (log, writer, last) = StreamLog::open(Arc::new(disk.clone()), FOLDER.into(), origin, SALT).unwrap();
+        let (log, writer, last) = StreamLog::open(disk, folder.into(), origin, SALT).unwrap();
         let sealer = Sealer::new("c", Some(&keyring()), writer.source(), Instance::Events);
         Self {
             log,
@@ -167,6 +171,27 @@ fn a_reader_continues_at_its_bookmark_and_follows() {
     read(&mut scan);
     stream.append(2, 1);
     assert_eq!(read(&mut scan), [21, 22]);
+}
+
+#[test]
+fn zeros_that_were_written_ahead_stay_only_after_a_crash_and_cost_no_message() {
+    for ending in ["stop", "idle", "seal", "crash"] {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || Open::on(Arc::new(crate::OsDisk), folder.path());
+        let mut stream = open();
+        assert!((0..100).all(|_| stream.append_for_copies(|| ())));
+        assert!(open().log.bytes() > stream.log.bytes(), "there are zeros");
+        match ending {
+            "stop" => stream.writer.finish().unwrap(),
+            "idle" => stream.writer.close(),
+            "seal" => drop(stream.writer.seal(SALT)),
+            _ => {}
+        }
+        let mut next = open();
+        assert_eq!(next.log.bytes() > stream.log.bytes(), ending == "crash", "{ending}");
+        next.append(1, 1);
+        assert_eq!(open().read_from(1), all(101), "{ending}");
+    }
 }
 
 #[test]
