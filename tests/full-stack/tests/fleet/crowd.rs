@@ -12,6 +12,8 @@ use crate::{Fleet, HEALED_WITHIN, Machine};
 const MINUTE: Duration = Duration::from_secs(60);
 /// Bytes a second for dials to nodes that are away, however many these are: four at a time, each with some packets of 1,200 B.
 const DIALS_TO_ABSENT: f64 = 20_000.0;
+/// The same after eight minutes, when only a few remembered members are still dialed.
+const DIALS_TO_REMEMBERED: f64 = 900.0;
 
 /// The number of nodes: `FLEET_NODES`, or 24.
 fn size() -> usize {
@@ -155,7 +157,7 @@ async fn dead_members_delay_no_living_one_and_their_traffic_ends() {
             "ephemeral: {is_ephemeral}; bytes a second: {idle:.0} before, {soon:.0} soon after, {later:.0} in the end"
         );
         assert!(soon <= idle + DIALS_TO_ABSENT);
-        assert!(later <= idle * if is_ephemeral { 1.1 } else { 1.5 });
+        assert!(later <= idle + if is_ephemeral { idle / 10.0 } else { DIALS_TO_REMEMBERED });
         for host in fleet.running() {
             assert_eq!(fleet.node(host).members().len(), 3);
         }
