@@ -2,18 +2,20 @@
 //!
 //! quinn's reads until the kernel reports that nothing is left, so every second read of an idle node returns nothing.
 //! And before each packet it takes a lock that all connections share, although the socket is nearly always writable.
+//! It also has the kernel report after each sent packet that the socket is writable, which wakes up the node for nothing.
 
 use std::fmt;
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use quinn::udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::io::Interest;
-use tokio::net::UdpSocket;
+use tokio::io::unix::AsyncFd;
+use tokio::runtime::Handle;
 
 /// Whether a read that returns fewer datagrams than it has buffers for has left none: Linux only stops when it finds
 /// no further one. Other systems may return one at a time.
@@ -22,20 +24,52 @@ const READS_ALL: bool = cfg!(target_os = "linux");
 /// A UDP socket on tokio.
 #[derive(Debug)]
 pub(crate) struct TokioSocket {
-    io: UdpSocket,
+    /// Registered only for reading.
+    io: AsyncFd<UdpSocket>,
+    /// The same socket, registered for writing once the kernel has refused a packet.
+    writing: OnceLock<AsyncFd<UdpSocket>>,
+    runtime: Handle,
     state: UdpSocketState,
 }
 
 impl TokioSocket {
     /// Registers the socket with the current runtime.
-    pub(crate) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+    pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
         // This makes the socket non-blocking, as tokio needs it.
         let state = UdpSocketState::new((&socket).into())?;
         Ok(Self {
-            io: UdpSocket::from_std(socket)?,
+            io: register(socket, Interest::READABLE)?,
+            writing: OnceLock::new(),
+            runtime: Handle::current(),
             state,
         })
     }
+
+    fn try_write(&self, write: impl FnOnce(&UdpSocket) -> io::Result<()>) -> io::Result<()> {
+        if let Some(writing) = self.writing.get() {
+            return writing.try_io(Interest::WRITABLE, write);
+        }
+        let written = write(self.io.get_ref());
+        if written
+            .as_ref()
+            .is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
+        {
+            let _entered = self.runtime.enter();
+            // If this fails, the packet counts as lost. If another thread was quicker, its registration serves both.
+            let _ = self
+                .writing
+                .set(register(self.io.get_ref().try_clone()?, Interest::WRITABLE)?);
+        }
+        written
+    }
+}
+
+#[expect(
+    deprecated,
+    reason = "unsound only if the value closes or replaces its descriptor; the successor is `unsafe`"
+)]
+fn register(socket: UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
+    AsyncFd::with_interest(socket, interest)
 }
 
 impl AsyncUdpSocket for TokioSocket {
@@ -48,8 +82,7 @@ impl AsyncUdpSocket for TokioSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         // Not `send`, which logs errors in quinn's words, for each socket.
-        let send = || self.state.try_send((&self.io).into(), transmit);
-        self.io.try_io(Interest::WRITABLE, send)
+        self.try_write(|socket| self.state.try_send(socket.into(), transmit))
     }
 
     fn poll_recv(
@@ -60,11 +93,11 @@ impl AsyncUdpSocket for TokioSocket {
     ) -> Poll<io::Result<usize>> {
         let most = buffers.len().min(BATCH_SIZE);
         loop {
-            ready!(self.io.poll_recv_ready(context))?;
+            let mut readable = ready!(self.io.poll_read_ready(context))?;
             let mut received = None;
             // An error is ignored, as by quinn's socket: it was about one packet.
-            let _ = self.io.try_io(Interest::READABLE, || {
-                let count = self.state.recv((&self.io).into(), buffers, meta)?;
+            let _ = readable.try_io(|socket| {
+                let count = self.state.recv(socket.into(), buffers, meta)?;
                 received = Some(count);
                 // After `WouldBlock`, tokio waits for the next event. It keeps one that has arrived since this read
                 // began, and the kernel reports an event for each datagram that arrives after it: none is missed.
@@ -80,7 +113,7 @@ impl AsyncUdpSocket for TokioSocket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.io.local_addr()
+        self.io.get_ref().local_addr()
     }
 
     fn max_transmit_segments(&self) -> usize {
@@ -100,7 +133,12 @@ impl AsyncUdpSocket for TokioSocket {
 type Writable = Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>;
 
 fn until_writable(socket: Arc<TokioSocket>) -> Writable {
-    Box::pin(async move { socket.io.writable().await })
+    Box::pin(async move {
+        match socket.writing.get() {
+            Some(writing) => writing.writable().await.map(drop),
+            None => Ok(()),
+        }
+    })
 }
 
 /// Lets one connection wait until the socket takes packets. Any number can wait at the same time.
@@ -114,7 +152,7 @@ impl UdpPoller for WritePoller {
     fn poll_writable(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self { socket, waiting } = &mut *self;
         // Without a packet, this only asks tokio, which takes no lock for it.
-        if waiting.is_none() && socket.io.try_io(Interest::WRITABLE, || Ok(())).is_ok() {
+        if waiting.is_none() && socket.try_write(|_| Ok(())).is_ok() {
             return Poll::Ready(Ok(()));
         }
         let writable = waiting.get_or_insert_with(|| until_writable(socket.clone()));
@@ -141,8 +179,8 @@ mod tests {
 
     use super::*;
 
-    fn bind() -> std::net::UdpSocket {
-        std::net::UdpSocket::bind(("127.0.0.1", 0)).unwrap()
+    fn bind() -> UdpSocket {
+        UdpSocket::bind(("127.0.0.1", 0)).unwrap()
     }
 
     /// Returns the number of bytes of one read, which takes up to four datagrams.
@@ -184,7 +222,7 @@ mod tests {
         let (sender, receiver) = (bind(), TokioSocket::new(bind()).unwrap());
         sender.send_to(&[0], receiver.local_addr().unwrap()).unwrap();
         assert_eq!(receive(&receiver).await, 1);
-        let would_read = receiver.io.try_io(Interest::READABLE, || Ok(())).is_ok();
+        let would_read = receiver.io.try_io(Interest::READABLE, |_| Ok(())).is_ok();
         assert_eq!(would_read, !READS_ALL);
     }
 
@@ -192,14 +230,15 @@ mod tests {
     async fn a_connection_waits_only_after_the_kernel_has_refused_a_packet() {
         let socket = Arc::new(TokioSocket::new(bind()).unwrap());
         let mut poller = socket.clone().create_io_poller();
-        // A new socket waits for tokio's first event.
-        poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();
         let mut context = Context::from_waker(Waker::noop());
+        let refuse = || socket.try_write(|_| Err(io::ErrorKind::WouldBlock.into())).unwrap_err();
+        assert!(poller.as_mut().poll_writable(&mut context).is_ready() && socket.writing.get().is_none());
+        refuse();
+        assert!(poller.as_mut().poll_writable(&mut context).is_pending());
+        // The socket is not really full, which the kernel reports once.
+        poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();
         assert!(poller.as_mut().poll_writable(&mut context).is_ready());
-        let refused: io::Result<()> = socket
-            .io
-            .try_io(Interest::WRITABLE, || Err(io::ErrorKind::WouldBlock.into()));
-        assert!(refused.is_err());
+        refuse();
         assert!(poller.as_mut().poll_writable(&mut context).is_pending());
     }
 }
