@@ -25,7 +25,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixT
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::time_provider::TimeProvider;
-use rustls::{RootCertStore, version::TLS13};
+use rustls::{CipherSuite, RootCertStore, version::TLS13};
 
 use self::certificate::{Authority, certificate_chain, name_of};
 pub(crate) use self::certificate::{
@@ -75,7 +75,7 @@ impl Identity {
         zone_and_domain: (Option<&ZoneName>, Option<&ZoneName>),
         features: Features,
     ) -> Result<Self, IdentityError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(provider());
         let mut roots = RootCertStore::empty();
         let mut issuer = None;
         for seed in keyring.derive("bellwether link authority v1") {
@@ -158,6 +158,15 @@ impl TimeProvider for FixedTime {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(VALID_AT))
     }
+}
+
+/// Prefers AES-128, which is faster than AES-256, and as strong as the keys of X25519 and Ed25519 that it depends on. The dialer's
+/// order counts, so links from earlier releases have AES-256.
+fn provider() -> CryptoProvider {
+    let mut provider = rustls::crypto::ring::default_provider();
+    let suites = &mut provider.cipher_suites;
+    suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider
 }
 
 fn server_config(
