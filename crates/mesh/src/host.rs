@@ -144,18 +144,21 @@ impl SocketFactory for UdpSockets {
     }
 
     fn has_address(&self, mut address: SocketAddr) -> bool {
-        // Much cheaper than a list of the interfaces, and needs no netlink socket.
+        // A host sends to its main address from that address. This is much cheaper than a list of the interfaces, and needs no
+        // netlink socket.
+        address.set_port(SOME_PORT);
+        if kernel_source(address) == Some(address.ip()) {
+            return true;
+        }
         address.set_port(0);
         if UdpSocket::bind(address).is_err_and(|err| err.kind() == io::ErrorKind::AddrNotAvailable) {
             return false;
         }
-        // With `ip_nonlocal_bind`, any address can be bound. But a host sends to its main address from that address.
+        // With `ip_nonlocal_bind`, any address can be bound.
         let ip = address.ip().to_canonical();
-        address.set_port(SOME_PORT);
-        if ip.is_loopback() || ip.is_unspecified() || kernel_source(address) == Some(address.ip()) {
-            return true;
-        }
-        if_addrs::get_if_addrs().map_or(true, |listed| listed.iter().any(|interface| interface.ip() == ip))
+        ip.is_loopback()
+            || ip.is_unspecified()
+            || if_addrs::get_if_addrs().map_or(true, |listed| listed.iter().any(|interface| interface.ip() == ip))
     }
 
     /// Names the stable address in place of a temporary one.

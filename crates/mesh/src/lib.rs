@@ -72,7 +72,7 @@ pub use self::host::{SocketFactory, TcpConnection, TcpPort, UdpSockets};
 pub use self::identity::IdentityError;
 pub use self::keys::MemberKeys;
 pub use self::lives::{ForgetError, NoticeFiles};
-pub use self::mesh::{Mesh, MeshError, MeshSettings};
+pub use self::mesh::{MemberSet, Mesh, MeshError, MeshSettings};
 pub use self::metrics::{GossipFigures, LaneFigures, LinkFigures};
 pub use self::own_address::host_network;
 pub use self::probe::{PathState, examine_path};

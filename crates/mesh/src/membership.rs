@@ -25,9 +25,9 @@ use tokio::time::Instant;
 
 pub(crate) use self::message::{GossipMessage, without_stand_ins};
 use self::rest::Rest;
-use self::rounds::{RoundTrips, Rounds};
+use self::rounds::{MayRest, RoundTrips, Rounds};
 use self::silent::Silent;
-use self::transport::{Inbox, LinkSocket, LinkTransport, MayRest, SendGossip, State};
+use self::transport::{Inbox, LinkSocket, LinkTransport, SendGossip, State};
 use crate::wakeup_schedule::WakeupSchedule;
 
 /// Maximum number of gossip messages received and not yet handled. When full, a further one is dropped, like a
@@ -192,12 +192,11 @@ impl Running {
         let (missed, watched) = watch::channel(BTreeSet::new());
         let socket = LinkSocket {
             rest: Rest::new(config.chitchat_id.clone(), interval, Instant::now()),
-            may_rest: settings.may_rest.clone(),
             missed,
             send: send.clone(),
             inbox: inbox.clone(),
             state: state.clone(),
-            rounds: Rounds::new(interval, settings.round_trips.clone()),
+            rounds: Rounds::new(interval, settings.round_trips.clone(), settings.may_rest.clone()),
             silent: Silent::default(),
             wakeups: settings.wakeups.clone(),
         };

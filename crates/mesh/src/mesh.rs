@@ -2,6 +2,7 @@
 
 mod drain;
 mod interest;
+mod living;
 mod reach;
 mod sharing;
 mod start;
@@ -17,13 +18,15 @@ use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source, Subscr
 use bellwether_protocol::control;
 use bellwether_protocol::copies::holders;
 use bellwether_protocol::feature::{Feature, Features};
-use bellwether_protocol::member::{Member, MemberState, living};
+use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::replay::{AppendedQuery, Query, ReplayRequest, ReplayStart};
 use bellwether_protocol::seed::SeedStatus;
 use bellwether_protocol::upstream::PastEpoch;
 use tokio::sync::watch;
 use tokio::time::Interval;
 
+pub(crate) use self::living::CachedMembers;
+pub use self::living::MemberSet;
 pub use self::start::{MeshError, MeshSettings};
 use crate::copies;
 use crate::metrics::{GossipFigures, LinkFigures};
@@ -77,7 +80,7 @@ impl Mesh {
 
     /// The living members, this node included, in an order that depends on `name` and is the same at all nodes.
     pub fn ranked_for(&self, name: &str) -> Vec<NodeId> {
-        let members = living(self.members());
+        let members = self.living();
         let members = members.iter().map(|(node, _)| node);
         holders(&NodeId::from_host_name(name), members, usize::MAX)
     }

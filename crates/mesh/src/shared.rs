@@ -41,6 +41,7 @@ use crate::known_members;
 use crate::links::Links;
 use crate::lives::Lives;
 use crate::membership::{Gossip, Received};
+use crate::mesh::CachedMembers;
 use crate::metrics::GossipFigures;
 use crate::own_address::AddressKeeper;
 use crate::questions::Answerers;
@@ -105,6 +106,8 @@ pub(crate) struct Shared {
     pub(crate) roster: Mutex<Roster>,
     /// The roster's members, as last published. Members of other zones are not among them.
     pub(crate) members: watch::Sender<Vec<Member>>,
+    pub(crate) living: CachedMembers,
+    pub(crate) linked: CachedMembers,
     pub(crate) member_log: MemberLog,
     /// The state of the seeds when they were last checked, in the order of the configuration.
     pub(crate) seeds: Mutex<Vec<SeedStatus>>,

@@ -178,7 +178,7 @@ impl Shared {
 
     /// The nodes that can send to each endpoint, this node included.
     pub(crate) fn servers(&self) -> BTreeMap<EndpointName, Vec<NodeId>> {
-        let living = self.node.living();
+        let living = self.node.mesh().map(|mesh| mesh.living()).unwrap_or_default();
         let state = self.state.read();
         let others = state.others.iter();
         let others = others.filter(|(node, (epoch, _))| living.contains(&((*node).clone(), *epoch)));

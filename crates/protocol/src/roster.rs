@@ -152,7 +152,7 @@ impl Roster {
                 if let Some(row) = self.row(&gossiped.source) {
                     row.on_gossiped(gossiped.address);
                 }
-                self.gossip.insert(node.clone(), gossiped);
+                self.gossip.insert(shared_key(&self.rows, node), gossiped);
             }
         }
         self.apply_rules(now);
@@ -197,7 +197,8 @@ impl Roster {
     /// The addresses of members to which a link is up, and that gossip does not name.
     pub fn without_gossip(&self) -> impl Iterator<Item = SocketAddr> {
         let linked = self.rows.iter().filter(|(_, row)| row.outbound && !row.leaving);
-        let unnamed = linked.filter(|(node, row)| row.state != MemberState::Down && !self.gossip.contains_key(*node));
+        let mut gossip_of = in_order(&self.gossip);
+        let unnamed = linked.filter(move |(node, row)| row.state != MemberState::Down && gossip_of(node).is_none());
         unnamed.map(|(_, row)| row.address)
     }
 
@@ -237,7 +238,7 @@ impl Roster {
         }
         let row = self
             .rows
-            .entry(source.node.clone())
+            .entry(shared_key(&self.gossip, &source.node))
             .or_insert_with(|| Row::new(source.epoch, address, program_version, now));
         if row.epoch != source.epoch {
             return;
@@ -279,20 +280,19 @@ impl Roster {
 
     /// Whether gossip names nodes that were never linked with this node.
     pub fn has_unlinked_nodes(&self) -> bool {
-        self.gossip.keys().any(|node| !self.rows.contains_key(node))
+        let mut row_of = in_order(&self.rows);
+        self.gossip.keys().any(|node| row_of(node).is_none())
     }
 
     /// The nodes that run, as their gossip shows, and with which a link is missing in either direction.
     pub fn unlinked(&self) -> Vec<Unlinked> {
-        let unlinked = self.gossip.iter().filter_map(|(node, gossiped)| {
-            let row = self.rows.get(node).filter(|row| row.epoch == gossiped.source.epoch);
+        let unlinked = self.gossip_with_rows().filter_map(|(node, gossiped, row)| {
             let (inbound, outbound) = row.map_or((false, false), |row| (row.inbound, row.outbound));
-            let (node, address) = (node.clone(), gossiped.address);
             let is_leaving = row.is_some_and(|row| row.leaving);
-            (!(is_leaving || inbound && outbound)).then_some(Unlinked {
-                node,
+            (!(is_leaving || inbound && outbound)).then(|| Unlinked {
+                node: node.clone(),
                 epoch: gossiped.source.epoch,
-                address,
+                address: gossiped.address,
                 inbound,
                 outbound,
             })
@@ -498,8 +498,7 @@ impl Roster {
     /// The [targets](Self::dial_targets), without the epochs whose rows do not meet a condition.
     fn targets(&self, is_meant: impl Fn(&Row) -> bool) -> BTreeMap<NodeId, SocketAddr> {
         let gossiped = || {
-            self.gossip.iter().map(|(node, gossiped)| {
-                let row = self.rows.get(node).filter(|row| row.epoch == gossiped.source.epoch);
+            self.gossip_with_rows().map(|(node, gossiped, row)| {
                 let advertised = row.filter(|row| row.advertised.is_some());
                 (node, advertised.map_or(gossiped.address, |row| row.address), row)
             })
@@ -513,13 +512,23 @@ impl Roster {
         });
         // An address that a live node has taken over no longer belongs to a member that is down.
         let is_lost = |row: &Row| row.state == MemberState::Down && claimed.contains(&row.address);
+        let mut gossip_of = in_order(&self.gossip);
         let members = self
             .rows
             .iter()
-            .filter(|(node, row)| is_meant(row) && !row.leaving && !self.gossip.contains_key(*node) && !is_lost(row));
+            .filter(|(node, row)| gossip_of(node).is_none() && is_meant(row) && !row.leaving && !is_lost(row));
         let gossiped = gossiped().filter(|(.., row)| row.is_none_or(&is_meant));
         let all = members.map(|(node, row)| (node, row.address, None)).chain(gossiped);
         all.map(|(node, address, _)| (node.clone(), address)).collect()
+    }
+
+    /// The nodes that gossip names, each with the row of the same epoch.
+    fn gossip_with_rows(&self) -> impl Iterator<Item = (&NodeId, &Gossiped, Option<&Row>)> {
+        let mut row_of = in_order(&self.rows);
+        self.gossip.iter().map(move |(node, gossiped)| {
+            let row = row_of(node).filter(|row| row.epoch == gossiped.source.epoch);
+            (node, gossiped, row)
+        })
     }
 
     /// Applies the rules to every member.
@@ -541,12 +550,9 @@ impl Roster {
             self.on_left(&source);
             self.removed.push(source);
         }
-        // Both are sorted by node id.
-        let mut gossip = self.gossip.iter().peekable();
+        let mut gossip_of = in_order(&self.gossip);
         for (node, row) in &mut self.rows {
-            while gossip.next_if(|(known, _)| *known < node).is_some() {}
-            let gossiped = gossip.peek().filter(|(known, _)| *known == node);
-            let gossips = gossiped.is_some_and(|(_, gossiped)| gossiped.source.epoch == row.epoch);
+            let gossips = gossip_of(node).is_some_and(|gossiped| gossiped.source.epoch == row.epoch);
             let before = row.state;
             if row.apply_rules(gossips, in_grace, now) {
                 self.pings.push(node.clone());
@@ -570,6 +576,21 @@ impl Roster {
     fn row(&mut self, source: &Source) -> Option<&mut Row> {
         self.rows.get_mut(&source.node).filter(|row| row.epoch == source.epoch)
     }
+}
+
+/// Looks up nodes in a map, in one pass over it. They must be asked for in ascending order.
+fn in_order<'a, V>(map: &'a BTreeMap<NodeId, V>) -> impl FnMut(&NodeId) -> Option<&'a V> {
+    let mut entries = map.iter().peekable();
+    move |node| {
+        let is_it = |(key, _): &(&NodeId, &V)| std::ptr::eq(key.as_str(), node.as_str()) || *key == node;
+        while entries.next_if(|entry| !is_it(entry) && entry.0 < node).is_some() {}
+        entries.next_if(is_it).map(|(_, value)| value)
+    }
+}
+
+/// The key of a node in a map, if it has one. Maps that share a key compare it [without reading it](in_order).
+fn shared_key<V>(map: &BTreeMap<NodeId, V>, node: &NodeId) -> NodeId {
+    map.get_key_value(node).map_or(node, |(key, _)| key).clone()
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ mod standing;
 mod switch;
 pub(crate) mod ticks;
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -19,7 +18,7 @@ use bellwether_broker::{Broker, PublishError, PublishObserver, SubscribeError};
 use bellwether_catalogue::spelling::canonical_draft;
 use bellwether_lock::Mutex;
 use bellwether_mesh::records::agreement::Parts;
-use bellwether_mesh::{Member, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
+use bellwether_mesh::{Member, MemberSet, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
 use bellwether_message::views::{HostInfo, Tags};
 use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Timestamp};
 use bellwether_store::{DiskHealth, StateFile};
@@ -136,8 +135,8 @@ impl Context {
         self.mesh().map_or_else(|| self.members(), Mesh::zone_members)
     }
 
-    pub(crate) fn living(&self) -> BTreeSet<(NodeId, Epoch)> {
-        living(self.members())
+    pub(crate) fn living(&self) -> MemberSet {
+        self.mesh().map_or_else(|| living(self.members()).into(), Mesh::living)
     }
 
     pub(crate) fn instances(&self) -> Vec<InstanceInfo> {

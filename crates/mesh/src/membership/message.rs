@@ -10,8 +10,12 @@ use chitchat::{ChitchatId, ChitchatMessage, Deserializable};
 
 /// Length of the magic number, the version and the kind of a message.
 const HEAD_BYTES: usize = 4;
-/// Kinds of messages that begin with a digest: `Syn` and `SynAck`.
-const WITH_DIGEST: [u8; 2] = [0, 1];
+const KIND_AT: usize = HEAD_BYTES - 1;
+/// Kinds of messages that begin with a digest.
+const SYN: u8 = 0;
+const SYN_ACK: u8 = 1;
+/// What follows the digest of a `SynAck`, since nodes share no data by gossip.
+const EMPTY_DELTA: &[u8] = &[0];
 /// Length of the number of entries in a digest.
 const COUNT_BYTES: usize = 2;
 /// Length of the heartbeat and the two versions of an entry.
@@ -39,9 +43,9 @@ pub(super) struct Entry<'a> {
 impl GossipMessage {
     /// Finds the digest of the message. `None` if it is malformed.
     pub(crate) fn parse(bytes: Vec<u8>) -> Option<Self> {
-        let kind = bytes.get(HEAD_BYTES - 1)?;
+        let kind = bytes.get(KIND_AT)?;
         let mut entries = HEAD_BYTES..HEAD_BYTES;
-        if WITH_DIGEST.contains(kind) {
+        if [SYN, SYN_ACK].contains(kind) {
             let mut rest = bytes.get(HEAD_BYTES..)?;
             let count = u16::from_le_bytes(take(&mut rest)?);
             for _ in 0..count {
@@ -100,7 +104,21 @@ impl GossipMessage {
         if self.entries.is_empty() {
             return self.decode();
         }
-        ChitchatMessage::deserialize(&mut &self.bytes_with(entries)?[..]).ok()
+        let mut bytes = self.bytes_with(entries)?;
+        // chitchat clears 64 KiB to read a delta, even an empty one. So the digest is read as a `Syn` without a cluster's name.
+        let is_only_digest =
+            bytes.get(KIND_AT) == Some(&SYN_ACK) && self.bytes.get(self.entries.end..) == Some(EMPTY_DELTA);
+        if is_only_digest {
+            *bytes.get_mut(KIND_AT)? = SYN;
+            bytes.push(0);
+        }
+        Some(match ChitchatMessage::deserialize(&mut &bytes[..]).ok()? {
+            ChitchatMessage::Syn { digest, .. } if is_only_digest => ChitchatMessage::SynAck {
+                digest,
+                delta: Default::default(),
+            },
+            message => message,
+        })
     }
 
     /// The message with only the entries at these positions. `None` if it has no entries.
@@ -211,6 +229,17 @@ pub(super) mod tests {
         let rest = parse().decode_where(|entry| entry.epoch == Epoch(1)).unwrap();
         let expected = [entries[0].clone(), entries[2].clone()];
         assert_eq!(rest.serialize_to_vec(), syn("c", &expected));
+    }
+
+    #[test]
+    fn an_answer_is_decoded_as_chitchat_would_whatever_follows_its_digest() {
+        let syn = syn("", &[("a".to_owned(), 1, "192.0.2.1:7400".parse().unwrap())]);
+        for (delta, is_valid) in [(EMPTY_DELTA, true), (&[2, 0, 0, 0], true), (&[], false), (&[9], false)] {
+            let answer = [&syn[..KIND_AT], &[SYN_ACK], &syn[HEAD_BYTES..syn.len() - 2], delta].concat();
+            let answer = GossipMessage::parse(answer).unwrap();
+            assert_eq!(answer.decode().is_some(), is_valid, "{delta:?}");
+            assert_eq!(answer.decode_where(|_| true), answer.decode(), "{delta:?}");
+        }
     }
 
     #[test]

@@ -49,6 +49,9 @@ const MEASURE_EVERY: (Duration, Duration) = (Duration::from_secs(5), Duration::f
 /// Returns the address of each link that is up, with the shortest round trip that it has seen.
 pub(super) type RoundTrips = Arc<dyn Fn() -> Vec<(SocketAddr, Duration)> + Send + Sync>;
 
+/// Returns whether all linked nodes know of [rests](super::rest). The others would take longer to find a dead node.
+pub(super) type MayRest = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// Chooses the nodes that are contacted in each round.
 pub(super) struct Rounds {
     /// Time from one round to the next.
@@ -62,7 +65,10 @@ pub(super) struct Rounds {
     epochs: usize,
     changed_at: Instant,
     round_trips: RoundTrips,
+    may_rest: MayRest,
     measured_at: Instant,
+    /// The last result of `may_rest`.
+    all_can_rest: bool,
     /// The links that are up, in this node's order of preference, and whether each leads to a distant node.
     links: Vec<(SocketAddr, bool)>,
     /// Gives each node another order.
@@ -78,7 +84,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub(super) fn new(interval: Duration, round_trips: RoundTrips) -> Self {
+    pub(super) fn new(interval: Duration, round_trips: RoundTrips, may_rest: MayRest) -> Self {
         let now = Instant::now();
         Self {
             interval,
@@ -88,7 +94,9 @@ impl Rounds {
             epochs: 0,
             changed_at: now,
             round_trips,
+            may_rest,
             measured_at: now,
+            all_can_rest: false,
             links: Vec::new(),
             salt: rand::random(),
             turn: 0,
@@ -154,9 +162,9 @@ impl Rounds {
         Some(partner.copied().unwrap_or(chosen))
     }
 
-    /// Whether the link to an address was up and short at the last measurement.
-    pub(super) fn is_near(&self, address: SocketAddr) -> bool {
-        self.links.contains(&(address, false))
+    /// Whether, at the last measurement, the link to an address was up and short, and all nodes could rest.
+    pub(super) fn may_rest_with(&self, address: SocketAddr) -> bool {
+        self.all_can_rest && self.links.contains(&(address, false))
     }
 
     /// Whether many links are missing because the mesh is starting.
@@ -174,7 +182,7 @@ impl Rounds {
             (self.salt, address).hash(&mut hasher);
             hasher.finish()
         });
-        self.measured_at = now;
+        (self.measured_at, self.all_can_rest) = (now, (self.may_rest)());
         self.lacking_links = match live >= LARGE && live > self.links.len() + 1 + PARTNERS {
             true => self.lacking_links.saturating_add(1),
             false => 0,
@@ -208,9 +216,26 @@ mod tests {
         ([192, 0, 2, 1], port).into()
     }
 
+    fn rounds_with(links: RoundTrips) -> Rounds {
+        Rounds::new(INTERVAL, links, Arc::new(|| true))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_distant_node_or_an_earlier_release_prevents_a_rest() {
+        for (round_trip, all_can_rest, expected) in
+            [(FAR / 10, true, true), (FAR, true, false), (FAR / 10, false, false)]
+        {
+            let links = move || vec![(address(1), round_trip)];
+            let mut rounds = Rounds::new(INTERVAL, Arc::new(links), Arc::new(move || all_can_rest));
+            advance(MEASURE_EVERY.0).await;
+            rounds.contact(address(1), (2, 2), |_| true);
+            assert_eq!(rounds.may_rest_with(address(1)), expected);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn fewer_nodes_are_contacted_once_the_mesh_is_settled() {
-        let mut rounds = Rounds::new(INTERVAL, Arc::new(Vec::new));
+        let mut rounds = rounds_with(Arc::new(Vec::new));
         let mut contacted = |epochs| {
             (0..3)
                 .filter_map(|_| rounds.contact(address(1), (epochs, 5), |_| true))
@@ -229,7 +254,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_large_mesh_and_a_late_node_have_one_contact_in_a_round() {
-        let mut rounds = Rounds::new(INTERVAL, Arc::new(Vec::new));
+        let mut rounds = rounds_with(Arc::new(Vec::new));
         for (live, intervals, expected) in [(PARTNERS, 2, 3), (20, 1, 2), (20, 2, 1), (LARGE, 1, 1)] {
             advance(INTERVAL * intervals).await;
             let contacted = (0..3).filter_map(|_| rounds.contact(address(1), (live, live), |_| true));
@@ -242,7 +267,7 @@ mod tests {
         let linked = Arc::new(AtomicU16::new(10));
         let up = linked.clone();
         let links = move || Vec::from_iter((0..up.load(Ordering::Relaxed)).map(|port| (address(port), FAR / 10)));
-        let mut rounds = Rounds::new(INTERVAL, Arc::new(links));
+        let mut rounds = rounds_with(Arc::new(links));
         let mut contacts = async |count, live| {
             let mut contacts = 0;
             for _ in 0..count {
@@ -265,7 +290,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_node_of_a_large_mesh_keeps_to_its_partners_while_they_live() {
         let links = || (0..200).map(|port| (address(port), FAR / 10)).collect();
-        let [mut one, mut other] = [(); 2].map(|()| Rounds::new(INTERVAL, Arc::new(links)));
+        let [mut one, mut other] = [(); 2].map(|()| rounds_with(Arc::new(links)));
         advance(SETTLED_AFTER).await;
         let partners = async |rounds: &mut Rounds, dead: Option<SocketAddr>| {
             let mut contacted = BTreeSet::new();
@@ -293,7 +318,7 @@ mod tests {
                 let near = (1..nodes_of_site).map(|port| (address(port), FAR / 10));
                 near.chain([(far, FAR)]).collect()
             };
-            let mut rounds = Rounds::new(INTERVAL, Arc::new(round_trips));
+            let mut rounds = rounds_with(Arc::new(round_trips));
             advance(SETTLED_AFTER).await;
             let mut contacted = Vec::new();
             for _ in 0..30 {

@@ -1,6 +1,5 @@
 //! The transport of chitchat: its messages travel on links. Received ones are filtered before chitchat reads them.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -30,9 +29,6 @@ pub(super) const EMPTY_ACK: [u8; 5] = [0x53, 0xb0, 0, 2, 0];
 /// address, as far as gossip knows. They may have ended.
 pub(super) type SendGossip = Arc<dyn Fn(SocketAddr, Vec<u8>, &dyn Fn() -> Vec<Source>) + Send + Sync>;
 
-/// Returns whether all linked nodes know of [rests](Rest). The others would take longer to find a dead node.
-pub(super) type MayRest = Arc<dyn Fn() -> bool + Send + Sync>;
-
 /// The gossip messages that have arrived. It outlives an instance of chitchat; one at a time reads it.
 pub(super) type Inbox = Arc<Mutex<mpsc::Receiver<Received>>>;
 
@@ -58,7 +54,6 @@ pub(super) struct LinkSocket {
     pub(super) state: State,
     pub(super) rounds: Rounds,
     pub(super) rest: Rest,
-    pub(super) may_rest: MayRest,
     pub(super) missed: watch::Sender<BTreeSet<ChitchatId>>,
     pub(super) silent: Silent,
     pub(super) wakeups: WakeupSchedule,
@@ -125,8 +120,7 @@ impl LinkSocket {
         let mut contacts = Vec::new();
         if self.rest.begins_round(Instant::now()) {
             let with_heartbeat = |id| Some((id, chitchat.node_state(id)?.heartbeat().into()));
-            let may_rest = LazyCell::new(&*self.may_rest);
-            let is_close = |address| self.rounds.is_near(address) && *may_rest;
+            let is_close = |address| self.rounds.may_rest_with(address);
             contacts = self
                 .rest
                 .on_round(chitchat.live_nodes().filter_map(with_heartbeat), is_close);

@@ -2,7 +2,6 @@
 
 use bellwether_broker::{Delivery, SubscribeError};
 use bellwether_message::{Envelope, Instance, Pattern};
-use bellwether_protocol::member::{MemberState, living};
 use tokio::time::sleep;
 
 use super::Mesh;
@@ -73,13 +72,13 @@ impl Mesh {
         if !records.is_used() {
             return;
         }
-        let mut members = self.members();
-        if R::GREETS {
-            members.retain(|member| member.state == MemberState::Alive && member.outbound);
-        }
+        let members = match R::GREETS {
+            true => self.listed(&self.shared.linked),
+            false => self.living(),
+        };
         let (digest, is_empty) = records.digest();
         let own = &self.shared.own.node;
-        let statement = agreement.tick(digest, is_empty, own, living(members), self.uptime());
+        let statement = agreement.tick(digest, is_empty, own, members, self.uptime());
         let mut parts = self.parts();
         let digest = match statement {
             Some(Statement::Everything | Statement::Question) => records.add_all(&mut parts),

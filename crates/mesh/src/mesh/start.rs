@@ -22,7 +22,7 @@ use futures_core::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::Mesh;
+use super::{CachedMembers, Mesh};
 use crate::away::Absences;
 use crate::carrying::{self, Carrying};
 use crate::copies::{Copies, CopySettings};
@@ -228,6 +228,8 @@ impl Mesh {
                 clocks: Mutex::default(),
                 members: watch::Sender::new(vec![own_member.clone()]),
                 roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
+                living: CachedMembers::living(),
+                linked: CachedMembers::linked(),
                 member_log: MemberLog::default(),
                 seeds: Mutex::default(),
                 known_members: Mutex::new(known_members),

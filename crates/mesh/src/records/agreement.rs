@@ -18,14 +18,14 @@
 
 mod part;
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::time::Duration;
 
-use bellwether_message::{Draft, Epoch, NodeId, Source};
+use bellwether_message::{Draft, NodeId, Source};
 use serde::{Deserialize, Serialize};
 
 pub use self::part::{Part, Parts};
+use crate::mesh::MemberSet;
 
 /// Interval of the ticks: how long nodes differ, within a small factor.
 pub const TICK: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ pub enum Statement {
 pub struct Agreement {
     /// This node's digest at the last tick, and the living members.
     digest: Option<u64>,
-    members: BTreeSet<(NodeId, Epoch)>,
+    members: MemberSet,
     has_newcomer: bool,
     /// Whether newcomers are sent everything without asking.
     greets: bool,
@@ -112,12 +112,11 @@ impl Agreement {
         digest: u64,
         is_empty: bool,
         own: &NodeId,
-        members: BTreeSet<(NodeId, Epoch)>,
+        members: MemberSet,
         now: Duration,
     ) -> Option<Statement> {
-        self.has_newcomer = self.digest.is_some() && !members.is_subset(&self.members);
+        self.has_newcomer = self.digest.is_some() && members != self.members && !members.is_subset(&self.members);
         self.is_asked |= self.greets && self.has_newcomer && !is_empty;
-        let rank = members.iter().filter(|(node, _)| node < own).count();
         self.members = members;
         let has_changed = self.digest.replace(digest) != Some(digest) || self.has_newcomer;
         if has_changed {
@@ -137,7 +136,8 @@ impl Agreement {
             true => self.waited + usize::from(is_settled),
             false => 0,
         };
-        if is_settled && self.waited > rank / TOGETHER {
+        let rank = || self.members.iter().filter(|(node, _)| node < own).count();
+        if is_settled && must_answer && self.waited > rank() / TOGETHER {
             self.waited = 0;
             self.is_asked = false;
             self.is_different = false;

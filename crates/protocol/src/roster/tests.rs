@@ -404,3 +404,19 @@ fn a_member_that_gossips_and_pings_but_does_not_answer_is_down_until_it_does() {
     roster.on_pinged(&b, ms(2_201));
     assert_eq!(roster.take_pings(), [], "two nodes must not ping each other for ever");
 }
+
+#[test]
+fn a_pass_over_a_map_finds_the_same_as_single_lookups() {
+    let subset = |bits: u8| (0..4).filter(move |at| bits >> at & 1 == 1);
+    let id = |at: u8| NodeId::new(&format!("n{at}")).unwrap();
+    for bits in 0..=u8::MAX {
+        let map = BTreeMap::from_iter(subset(bits).map(|at| (id(at), at)));
+        let (mut by_copy, mut by_shared) = (in_order(&map), in_order(&map));
+        for node in subset(bits >> 4).map(id) {
+            assert_eq!(
+                [by_copy(&node), by_shared(&shared_key(&map, &node))],
+                [map.get(&node); 2]
+            );
+        }
+    }
+}

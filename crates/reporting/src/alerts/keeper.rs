@@ -150,8 +150,11 @@ impl Keeper {
         if !self.is_ready() {
             return;
         }
-        let (members, now) = (LazyCell::new(|| LivingMembers::of(&self.node)), self.node.uptime());
         let mut over = self.offered(kind);
+        if over.is_empty() {
+            return self.with(kind, |kept| kept.over_since.clear());
+        }
+        let (members, now) = (LazyCell::new(|| LivingMembers::of(&self.node)), self.node.uptime());
         self.with(kind, |kept| {
             over.retain(|alert| !kept.held.contains_key(&alert.subject))
         });
@@ -171,11 +174,16 @@ impl Keeper {
 
     /// The alerts of a kind that are not over. For services: those that fail at this node.
     pub fn open(&self, kind: Kind) -> Vec<OpenAlert> {
-        let (alerts, prefix) = (&self.node.state, kind.key(""));
+        let alerts = &self.node.state;
         if !alerts.are_collected {
             return self.with(kind, |kept| kept.published.values().cloned().collect());
         }
         let book = alerts.book.lock();
+        // The usual case, and sources ask for dozens of kinds each second.
+        if book.ongoing_from(kind.name()).next().is_none() {
+            return Vec::new();
+        }
+        let prefix = kind.key("");
         let ongoing = book.ongoing_from(&prefix).filter(|alert| alert.kind().is_some());
         let keys = BTreeSet::from_iter(ongoing.map(|alert| alert.key.to_owned()));
         drop(book);

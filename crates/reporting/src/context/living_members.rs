@@ -1,7 +1,6 @@
 //! The members that are up, as rules ask for them.
 
-use std::collections::BTreeSet;
-
+use bellwether_mesh::MemberSet;
 use bellwether_message::{Epoch, NodeId};
 
 use crate::context::Context;
@@ -10,7 +9,7 @@ use crate::context::Context;
 #[derive(Debug)]
 pub(crate) struct LivingMembers {
     own: (NodeId, Epoch),
-    pub(crate) living: BTreeSet<(NodeId, Epoch)>,
+    living: MemberSet,
 }
 
 impl LivingMembers {

@@ -42,7 +42,7 @@ impl ReportingNode {
     /// The members that are not down, this node included, with their epochs.
     #[doc(hidden)]
     pub fn living(&self) -> BTreeSet<(NodeId, Epoch)> {
-        self.state.context.living()
+        BTreeSet::clone(&self.state.context.living())
     }
 
     /// All ten instances with their totals, sizes and limits.

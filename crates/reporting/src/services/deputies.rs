@@ -81,7 +81,7 @@ impl Deputies {
     }
 
     async fn send(&mut self, node: &ServicesPart, mesh: &Mesh) {
-        let epochs: BTreeMap<NodeId, Epoch> = node.living().into_iter().collect();
+        let epochs: BTreeMap<NodeId, Epoch> = node.living().iter().cloned().collect();
         let candidates = recipients(node, mesh).filter_map(|other| epochs.get(&other).map(|epoch| (other, *epoch)));
         let (before, now) = (std::mem::take(&mut self.sent), node.uptime());
         for candidate in candidates.take(MAX_TRIED) {

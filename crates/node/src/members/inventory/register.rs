@@ -135,9 +135,10 @@ impl Inventories {
     /// Returns the new record, if anything has changed.
     fn write(&self, inventory: &Inventory, is_last: bool) -> Option<Record> {
         let key = format!("{KEY}{}/{}", inventory.node, inventory.epoch);
-        let value = serde_json::to_value(inventory)
-            .ok()
-            .filter(|_| !inventory.items.is_empty());
+        let value = match inventory.items.is_empty() {
+            true => None,
+            false => serde_json::to_value(inventory).ok(),
+        };
         let (own, now) = (&self.broker.source().node, self.broker.timestamp());
         let mut state = self.register.write();
         if state.has_stopped && !is_last {

@@ -146,6 +146,11 @@ pub(crate) struct Escalations {
 impl Escalations {
     /// Call it once a second.
     pub(crate) fn check(&mut self, node: &AlertsPart) {
+        if node.uses.read().silences.is_empty() && self.held_until.is_empty() {
+            // The next check with a silence reads all alerts.
+            *self = Self::default();
+            return;
+        }
         let (paging, alerts, now) = (node.paging(), node.alerts(), node.uptime());
         let is_same = std::mem::replace(&mut self.versions.1, paging.version) == paging.version;
         let changed = match alerts.changed_since(&mut self.versions.0) {

@@ -208,7 +208,7 @@ impl World {
             node.book.expire(self.now);
             let digest = node.book.digest();
             let is_empty = node.book.is_empty();
-            let members = node.members.clone();
+            let members = node.members.clone().into();
             if let Some(statement) = node.agreement.tick(digest, is_empty, &own(), members, self.now) {
                 let records = match statement {
                     Statement::Digest => Vec::new(),
@@ -350,7 +350,7 @@ fn in_a_large_mesh_the_last_node_answers_although_members_come_and_go() {
     agreement.on_statement(Statement::Everything, 1, 1, Duration::ZERO);
     let tick = |agreement: &mut Agreement, second: u64| {
         // Every five seconds, a member is back in its next epoch.
-        let members = members(10 * TOGETHER, second / 5);
+        let members = members(10 * TOGETHER, second / 5).into();
         agreement.tick(1, false, &own(), members, Duration::from_secs(second))
     };
     tick(&mut agreement, 0);
@@ -373,7 +373,7 @@ fn a_newcomer_is_a_member_or_epoch_that_was_not_there_at_the_last_tick() {
     ] {
         seconds += 1;
         let now = Duration::from_secs(seconds);
-        let published = agreement.tick(1, is_empty, &own(), members(rank, epoch), now);
+        let published = agreement.tick(1, is_empty, &own(), members(rank, epoch).into(), now);
         assert_eq!(agreement.has_newcomer(), has_newcomer, "{seconds}");
         let is_greeted = published == Some(Statement::Everything);
         assert_eq!(is_greeted, has_newcomer && !is_empty, "{seconds}");
