@@ -67,13 +67,12 @@ impl Publication {
         }));
         let mut draft = self.draft.clone().payload(content_type.clone(), Vec::new());
         let (mut published, mut wakeups) = (0, Wakeups::default());
-        for part in alike.chunks(TOGETHER) {
-            let count = node
-                .publish_run(instance, &mut draft, part.iter().copied(), &mut wakeups)
-                .0
-                .count();
-            published += count;
-            if count < part.len() {
+        while published < alike.len() {
+            // The node may take fewer, such as on a topic with another spelling.
+            let part = alike.iter().skip(published).take(TOGETHER).copied();
+            let (seqs, outcome) = node.publish_run(instance, &mut draft, part, &mut wakeups);
+            published += seqs.count();
+            if outcome.is_err() {
                 break;
             }
         }
