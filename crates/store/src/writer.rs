@@ -18,7 +18,7 @@ use crate::segment_reader::is_out_of_descriptors;
 /// Interval at which it is checked whether the file that is written still exists.
 const FIND_INTERVAL: Duration = Duration::from_secs(1);
 /// The file of a stream gets this many zeros ahead of its end, after [`AHEAD_AFTER`] writes in a row of at most [`SMALL_BYTES`].
-/// For larger writes, the zeros cost more than they save.
+/// Each byte is then written twice, so larger writes go without.
 const AHEAD_BYTES: usize = 64 * 1024;
 const AHEAD_AFTER: u32 = 64;
 const SMALL_BYTES: usize = 4 * 1024;

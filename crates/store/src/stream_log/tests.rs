@@ -257,6 +257,26 @@ fn copy_up_to(last: u64, from: &Open, to: &mut StreamCopy) {
 }
 
 #[test]
+fn a_copy_that_is_closed_leaves_no_zeros() {
+    let (folder, mut stream) = (tempfile::tempdir().unwrap(), Open::new(&RecordedDisk::default()));
+    let writer = NodeId::new("stream-1").unwrap();
+    let open = || StreamCopy::open(Arc::new(crate::OsDisk), folder.path().into(), writer.clone(), SALT).unwrap();
+    let mut copy = open();
+    for last in 1..=100 {
+        assert!(stream.append_for_copies(|| ()));
+        let mut copied = Vec::new();
+        StreamScan::new(stream.log.clone(), last)
+            .copy_next(&mut copied, 100_000, last)
+            .unwrap();
+        copy.append(copied.into(), None).unwrap();
+    }
+    let bytes = copy.log().bytes();
+    assert!(open().log().bytes() > bytes, "there are zeros");
+    drop(copy);
+    assert_eq!((open().log().bytes(), open().last()), (bytes, 100));
+}
+
+#[test]
 fn a_copy_can_be_continued_and_become_the_log_after_any_power_failure() {
     let (home, disk) = (RecordedDisk::default(), RecordedDisk::default());
     let mut stream = Open::new(&home);

@@ -26,7 +26,7 @@ use crate::systemd::Systemd;
 
 /// Time for the node to answer the last records after a signal. Without an answer, the next run sends them again.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Time for which a record waits for further ones. `journalctl` writes them one by one, and a request costs as much as ten records.
+/// Time for which a record waits for further ones. `journalctl` writes them one by one, and a request costs more than a record.
 const COLLECT_FOR: Duration = Duration::from_millis(50);
 
 /// Publishes records until a signal arrives.
