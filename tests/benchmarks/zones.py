@@ -41,14 +41,15 @@ LOG = b"PUB logging.t 1000\r\n%s\r\n" % (b"x" * 1000)
 LOGS_PER_SECOND = 2500
 # A flood comes after a quiet time, not on a new connection.
 QUIET_LOGS_PER_SECOND = 200
+# Each figure with its words and its format.
 FIGURES = {
-    "idle_bytes_per_second": "{:,.0f}",
-    "bytes_per_message": "{:,.0f}",
-    "idle_cores": "{:.3f}",
-    "loaded_cores": "{:.3f}",
-    "alert_p99_ms": "{:,.1f}",
-    "beside_flood_ms": "{:,.1f}",
-    "flood_mbit": "{:.1f}",
+    "idle_bytes_per_second": ("idle: bytes a second", "{:,.0f}"),
+    "bytes_per_message": ("bytes for each message", "{:,.0f}"),
+    "idle_cores": ("idle: cores used", "{:.3f}"),
+    "loaded_cores": ("under load: cores used", "{:.3f}"),
+    "alert_p99_ms": ("delay of an alert, p99, ms", "{:,.1f}"),
+    "beside_flood_ms": ("the same beside a flood, ms", "{:,.1f}"),
+    "flood_mbit": ("the flood, Mbit/s", "{:.1f}"),
 }
 # A figure of zones, the system and figure that it is divided by, and the highest ratio.
 GOALS = [
@@ -154,9 +155,9 @@ def main() -> None:
             for system, results in passes.items():
                 results.append(measure(system, arguments.program, sites, arguments.seconds))
     medians = {system: dict(zip(FIGURES, map(statistics.median, zip(*results)))) for system, results in passes.items()}
-    print("| |", " | ".join(figure.replace("_", " ") for figure in FIGURES), "|\n|" + " --- |" * (len(FIGURES) + 1))
+    print("| |", " | ".join(words for words, _ in FIGURES.values()), "|\n|" + " --- |" * (len(FIGURES) + 1))
     for system, figures in medians.items():
-        print(f"| {system} |", " | ".join(FIGURES[name].format(value) for name, value in figures.items()), "|")
+        print(f"| {system} |", " | ".join(FIGURES[name][1].format(value) for name, value in figures.items()), "|")
     print()
     for figure, other, divisor, goal in GOALS:
         if "zones" in medians and other in medians:
