@@ -12,8 +12,10 @@ use bellwether_access::Session;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// Size of the read buffer and of the write buffer of a WebSocket.
-const BUFFER_BYTES: usize = 16 * 1024;
+/// Size of the read buffer of a WebSocket.
+const READ_BYTES: usize = 16 * 1024;
+/// Frames are written to the kernel when this many bytes wait, or no more follow. The buffer grows only in a burst.
+const WRITE_BYTES: usize = 32 * 1024;
 
 /// The task of a connection after HTTP.
 pub type UpgradedSession = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -65,8 +67,8 @@ impl Handover {
     ) -> Response {
         upgrade
             .protocols([protocol])
-            .read_buffer_size(BUFFER_BYTES)
-            .write_buffer_size(BUFFER_BYTES)
+            .read_buffer_size(READ_BYTES)
+            .write_buffer_size(WRITE_BYTES)
             .max_frame_size(max_frame_bytes)
             .max_message_size(max_frame_bytes)
             .on_failed_upgrade(|err| tracing::debug!(%err, "client disconnected during the upgrade to a WebSocket"))

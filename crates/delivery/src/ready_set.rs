@@ -85,10 +85,10 @@ impl<T> ReadySet<T> {
         mut poll: impl FnMut(&mut T, &mut Context<'_>) -> Poll<R>,
     ) -> Poll<(u64, R)> {
         loop {
-            ready!(self.poll_woken(context));
             if let Some(next) = self.next(&mut poll) {
                 return Poll::Ready(next);
             }
+            ready!(self.poll_woken(context));
         }
     }
 

@@ -14,7 +14,7 @@ pub fn is_of_dead_letters(topic: &str) -> bool {
 
 /// The topic that the message in a dead letter was first published on. `None` for other messages.
 pub fn original_topic(message: &Envelope) -> Option<&str> {
-    let is_dead_letter = is_of_dead_letters(message.topic()) && message.has_headers();
+    let is_dead_letter = message.has_headers() && is_of_dead_letters(message.topic());
     is_dead_letter
         .then(|| message.head().headers().get(ORIGINAL_TOPIC))
         .flatten()

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use bellwether::work::Job;
-use bellwether::{Delivery, Epoch, MessageJson, NodeId};
-use bellwether_delivery::{JobJson, PublishReceipt, Refusal, Subscribed, notice};
+use bellwether::{Delivery, Envelope, Epoch, MessageJson, NodeId};
+use bellwether_delivery::{JobJson, PublishReceipt, Refusal, ResumeToken, Subscribed, notice};
 use bellwether_message::json::JsonWriter;
 use serde::Serialize;
 
 use super::client_frame::RequestId;
+
+/// Capacity of a frame beside its payload, so that a usual frame is allocated once.
+const AROUND_PAYLOAD_BYTES: usize = 768;
 
 /// A frame from the node.
 #[derive(Serialize)]
@@ -71,8 +74,24 @@ impl ServerFrame<'_> {
     }
 }
 
-/// The frame for a delivery, as JSON text. `None` for kinds without a format.
-pub(crate) fn delivery_text(id: &str, cursor: Option<&str>, delivery: &Delivery) -> Option<String> {
+/// The frame with a message, as JSON text. `token` is the resume token after it.
+pub(crate) fn message_text(id: &str, token: Option<&mut ResumeToken>, envelope: &Envelope) -> String {
+    let mut frame = Vec::with_capacity(AROUND_PAYLOAD_BYTES + envelope.payload().len());
+    let mut json = JsonWriter(&mut frame);
+    json.raw(r#"{"op":"deliver","id":"#).string(id);
+    if let Some(token) = token {
+        // A token needs no escapes.
+        token.write(json.raw(r#","cursor":""#).0);
+        json.raw("\"");
+    }
+    json.raw(r#","message":"#);
+    MessageJson::new(envelope).write(&mut frame);
+    frame.push(b'}');
+    String::from_utf8(frame).unwrap_or_default()
+}
+
+/// The frame for a delivery other than a message, as JSON text. `None` for kinds without a format.
+pub(crate) fn notice_text(id: &str, cursor: Option<&str>, delivery: &Delivery) -> Option<String> {
     #[derive(Serialize)]
     struct Frame<'a, T: Serialize> {
         op: &'a str,
@@ -84,18 +103,6 @@ pub(crate) fn delivery_text(id: &str, cursor: Option<&str>, delivery: &Delivery)
         content: BTreeMap<&'a str, T>,
     }
 
-    if let Delivery::Message(envelope) = delivery {
-        let mut frame = Vec::new();
-        let mut json = JsonWriter(&mut frame);
-        json.raw(r#"{"op":"deliver","id":"#).string(id);
-        if let Some(cursor) = cursor {
-            json.raw(r#","cursor":"#).string(cursor);
-        }
-        json.raw(r#","message":"#);
-        MessageJson::new(envelope).write(&mut frame);
-        frame.push(b'}');
-        return String::from_utf8(frame).ok();
-    }
     notice(delivery).map(|(op, json)| {
         let content = BTreeMap::from([(op, json)]);
         text(&Frame {
@@ -109,7 +116,7 @@ pub(crate) fn delivery_text(id: &str, cursor: Option<&str>, delivery: &Delivery)
 
 /// The frame with a job, which the client answers by its id.
 pub(crate) fn job_text(id: &str, job: Job) -> String {
-    let mut frame = Vec::new();
+    let mut frame = Vec::with_capacity(AROUND_PAYLOAD_BYTES + job.envelope().payload().len());
     JsonWriter(&mut frame).raw(r#"{"op":"job","id":"#).string(id).raw(",");
     JobJson(&job).write_fields(&mut frame);
     frame.push(b'}');

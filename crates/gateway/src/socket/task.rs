@@ -13,7 +13,7 @@ use bellwether::Delivery;
 use bellwether::work::Job;
 use bellwether_access::{Caller, Session};
 use bellwether_delivery::{
-    ClientSocket, ClientSubscription, ClientWorker, PendingPublishes, ReadySet, Refusal, SessionWatch,
+    ClientSocket, ClientSubscription, ClientWorker, PendingPublishes, ReadySet, Refusal, ResumeToken, SessionWatch,
     SubscriptionEvent,
 };
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::client_frame::RequestId;
 use super::protocol::{MAX_SUBSCRIPTIONS, ProtocolState};
-use super::server_frame::{ServerFrame, delivery_text, job_text};
+use super::server_frame::{ServerFrame, job_text, message_text, notice_text};
 use crate::api::Api;
 use crate::job_answer::Answering;
 
@@ -240,14 +240,13 @@ impl SocketTask {
                 if !self.watch.may_receive(&delivery) {
                     return;
                 }
-                if let Delivery::Message(_) = delivery {
+                let text = if let Delivery::Message(envelope) = &delivery {
                     self.protocol.use_credit(id);
-                }
-                let cursor = source.cursor();
-                (
-                    delivery_text(id, cursor.as_deref(), &delivery).unwrap_or_default(),
-                    false,
-                )
+                    message_text(id, source.token(), envelope)
+                } else {
+                    notice_text(id, source.cursor().as_deref(), &delivery).unwrap_or_default()
+                };
+                (text, false)
             }
             SourceEvent::Job(Ok(job)) => (job_text(id, job), false),
             SourceEvent::Subscription(SubscriptionEvent::Refused(error)) => {
@@ -343,6 +342,14 @@ impl Source {
     }
 
     /// The position after the last delivery of a subscription.
+    fn token(&mut self) -> Option<&mut ResumeToken> {
+        match self {
+            Self::Subscription(subscription) => subscription.token(),
+            Self::Worker(_) => None,
+        }
+    }
+
+    /// The text of the [token](Self::token).
     pub(super) fn cursor(&mut self) -> Option<String> {
         match self {
             Self::Subscription(subscription) => subscription.cursor(),
