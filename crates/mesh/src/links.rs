@@ -46,6 +46,8 @@ pub(crate) struct Links {
 #[derive(Debug, Default)]
 struct Table {
     by_address: HashMap<SocketAddr, Arc<Link>>,
+    /// Where the last link to each node has come up. It may be down by now.
+    by_node: HashMap<NodeId, SocketAddr>,
     /// Addresses that have led back to this node: when, and how often in a row. Behind a load balancer they may later lead to
     /// another node.
     own: HashMap<SocketAddr, (Instant, u32)>,
@@ -66,7 +68,7 @@ impl Links {
             link.expect(node, is_running);
             return;
         }
-        let is_up = table.by_address.values().any(|link| link.reaches(node));
+        let is_up = table.link_to(node).is_some();
         // A member that is down may have had this node's address.
         if !is_up && address != shared.advertise() && !table.is_own(address) {
             let (link, inbox) = Link::new(address, Some(node.clone()));
@@ -155,6 +157,7 @@ impl Links {
         let mut table = self.table.lock();
         let Table {
             by_address,
+            by_node,
             aliases,
             own,
         } = &mut *table;
@@ -171,6 +174,10 @@ impl Links {
             !superseded
         });
         aliases.remove(&link.address);
+        if by_node.len() > by_address.len() {
+            by_node.retain(|node, address| by_address.get(address).is_some_and(|link| link.reaches(node)));
+        }
+        by_node.insert(session.peer.node.clone(), link.address);
         let mut state = link.lock();
         state.session = Arc::downgrade(session);
         state.failure = None;
@@ -230,7 +237,7 @@ impl Links {
         table
             .aliases
             .get(&address)
-            .is_some_and(|node| table.by_address.values().any(|link| link.reaches(node)))
+            .is_some_and(|node| table.link_to(node).is_some())
     }
 
     /// The links that are up.
@@ -242,7 +249,7 @@ impl Links {
 
     /// The link to a node, if one is up.
     pub(crate) fn to_node(&self, node: &NodeId) -> Option<Arc<Session>> {
-        self.sessions().into_iter().find(|session| session.peer.node == *node)
+        self.table.lock().link_to(node)?.lock().session.upgrade()
     }
 
     /// Round-trip time to a node; zero if no link to it is up.
@@ -298,6 +305,13 @@ impl Links {
 }
 
 impl Table {
+    /// The link to a node, if one is up. There is [at most one](Links::on_link_up).
+    fn link_to(&self, node: &NodeId) -> Option<&Arc<Link>> {
+        self.by_address
+            .get(self.by_node.get(node)?)
+            .filter(|link| link.reaches(node))
+    }
+
     /// Whether an address has just led back to this node, and is not dialed yet.
     fn is_own(&self, address: SocketAddr) -> bool {
         let pause = |dials| if dials < OWN_AFTER_DIALS { OWN_FOR.0 } else { OWN_FOR.1 };
@@ -348,7 +362,7 @@ pub(crate) fn send_gossip(shared: &Arc<Shared>, to: SocketAddr, message: Vec<u8>
         None => {
             // The address may be a further one of a member that already has a link.
             let node = shared.node_at(to).or_else(|| table.aliases.get(&to).cloned());
-            let other = node.and_then(|node| table.by_address.values().find(|link| link.reaches(&node)).cloned());
+            let other = node.and_then(|node| table.link_to(&node).cloned());
             other.unwrap_or_else(|| {
                 let (link, inbox) = Link::new(to, None);
                 link.lock().distance.unanswered = u32::from(is_unlikely);

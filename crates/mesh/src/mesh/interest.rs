@@ -90,14 +90,17 @@ impl Mesh {
     /// Known nodes that have not confirmed to send everything that matches the patterns. Nodes that are down are left
     /// out.
     pub fn unconfirmed(&self, instance: Instance, patterns: &[Pattern]) -> Vec<NodeId> {
-        let confirmed = |node: &NodeId| {
+        self.each_unconfirmed(instance, patterns).collect()
+    }
+
+    fn each_unconfirmed(&self, instance: Instance, patterns: &[Pattern]) -> impl Iterator<Item = NodeId> {
+        let confirmed = move |node: &NodeId| {
             let upstream = self.shared.sources.of(node);
             upstream.is_some_and(|upstream| self.shared.broker.is_confirmed(upstream.slot, instance, patterns))
         };
         self.other_live_members()
             .into_iter()
-            .filter(|node| !confirmed(node))
-            .collect()
+            .filter(move |node| !confirmed(node))
     }
 
     /// Whether every node of this zone that is alive has confirmed to send everything that this node's subscriptions of the instance
@@ -136,7 +139,7 @@ impl Mesh {
         async move {
             let mut confirmations = this.shared.confirmations.subscribe();
             let mut members = this.watch_members();
-            while !this.unconfirmed(instance, &patterns).is_empty() {
+            while this.each_unconfirmed(instance, &patterns).next().is_some() {
                 tokio::select! {
                     _ = confirmations.changed() => {}
                     _ = members.changed() => {}
