@@ -126,7 +126,10 @@ impl Agreement {
         }
         if self.questions < QUESTIONS {
             self.questions += 1;
-            return Some(Statement::Question);
+            // All nodes get the answer to the question of another. In a large mesh, that answer takes several ticks.
+            if self.questions == 1 || !self.is_asked || self.members.len() <= TOGETHER {
+                return Some(Statement::Question);
+            }
         }
         // While messages are on their way, or nodes still find each other, digests differ only for a moment.
         let is_settled = self.is_asked || !has_changed;

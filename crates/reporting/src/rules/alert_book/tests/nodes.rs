@@ -344,6 +344,20 @@ proptest! {
 }
 
 #[test]
+fn in_a_large_mesh_a_question_is_not_repeated_while_that_of_another_node_is_open() {
+    for (rank, has_other_asked, expected) in [(1, true, 3), (80, false, 3), (80, true, 1)] {
+        let mut agreement = Agreement::default();
+        if has_other_asked {
+            agreement.on_statement(Statement::Question, 1, 1, Duration::ZERO);
+        }
+        let tick = |second| agreement.tick(1, true, &own(), members(rank, 1).into(), TICK * second);
+        let mut statements = vec![Statement::Question; expected];
+        statements.extend(has_other_asked.then_some(Statement::Everything));
+        assert_eq!(Vec::from_iter((0..20).filter_map(tick)), statements, "rank {rank}");
+    }
+}
+
+#[test]
 fn in_a_large_mesh_the_last_node_answers_although_members_come_and_go() {
     let mut agreement = Agreement::default();
     // It has been told what the others know.
