@@ -56,6 +56,8 @@ struct Named {
     /// Only if it is not the node in the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     host: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_company: bool,
 }
 
 impl MetricsPart {
@@ -102,6 +104,11 @@ impl MetricsPart {
             } else {
                 Vec::new()
             };
+            if keeper.is_ready() {
+                tables
+                    .engine
+                    .forget_silent(level, &open.iter().filter_map(key_of).collect());
+            }
             let (own, others): (Vec<_>, Vec<_>) = open.into_iter().partition(|alert| alert.reporter == *self.id());
             for alert in own {
                 self.follow(tables, &before, level, alert);
@@ -279,10 +286,14 @@ fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity
             value: series.value,
             interval_s: series.interval.as_secs().try_into().unwrap_or(u32::MAX),
             host: (*series.host != *key.node.as_str()).then(|| series.host.to_string()),
+            has_company: series.has_company,
         });
         // Not by the digits of its numbers, or each value could change which series are named.
-        free = free.checked_sub(named["labels"].to_string().len() + named["host"].to_string().len() + 56)?;
+        free = free.checked_sub(named["labels"].to_string().len() + named["host"].to_string().len() + 76)?;
         fingerprint.text(labels);
+        if series.has_company {
+            fingerprint.number(1);
+        }
         Some(named)
     }));
     let (more, limit) = (raised.len() - named.len(), rule.limit(level)?);
@@ -365,12 +376,13 @@ fn named_in(alert: &OpenAlert, now: Duration) -> Vec<(String, Judged)> {
             value: field("value").as_f64().unwrap_or_default(),
             interval_s: named.iter().map(|it| it.interval_s).max().unwrap_or_default(),
             host: None,
+            has_company: false,
         });
     }
     Vec::from_iter(named.into_iter().map(|it| {
         let host = it.host.as_deref().or(alert.text("node")).unwrap_or_default();
         // After a reboot, its program has to start first.
         let interval = Duration::from_secs(it.interval_s.into()).max(UNKNOWN_INTERVAL);
-        (it.labels, Judged::named(host, it.value, interval, now))
+        (it.labels, Judged::named(host, it.value, interval, it.has_company, now))
     }))
 }

@@ -121,6 +121,7 @@ fn take(
         let sample = Sample {
             id: &last.id,
             labels: &last.labels,
+            passing: None,
             value: last.value,
             reported_at: last.reported_at,
             // Counted from the question, so that a slow answer makes no value look newer than it is.

@@ -27,6 +27,9 @@ const SHORTEST_INTERVAL: Duration = Duration::from_secs(10);
 /// Reports within this time of the first say nothing about the interval.
 const FIRST_BURST: Duration = Duration::from_secs(1);
 
+/// First reports of series that come closer together are one round of a program, such as that over its queues.
+pub(crate) const ROUND: Duration = Duration::from_millis(200);
+
 /// Begins the names of the node's own series.
 pub const OWN_PREFIX: &str = "bellwether.";
 
@@ -169,12 +172,15 @@ pub(crate) struct Sample<'a> {
     pub(crate) id: &'a SeriesId,
     /// The [`labels_text`], which tells the series from its siblings, and names it in alerts.
     pub(crate) labels: &'a str,
+    /// Only for a series with [passing](churn) labels: the text without them, which is its `labels` until it reports again, and
+    /// the text with them.
+    pub(crate) passing: Option<[&'a str; 2]>,
     pub(crate) value: f64,
     pub(crate) reported_at: Timestamp,
     pub(crate) seen_at: Duration,
     /// The usual time between its reports.
     pub(crate) interval: Duration,
-    /// Whether the report had a tag that is no longer a label.
+    /// Whether the report had a tag that is no longer a label, and that may have told two things apart.
     pub(crate) is_merged: bool,
 }
 
@@ -206,10 +212,14 @@ impl Pace {
     }
 
     fn interval(&self) -> Duration {
-        match self.seen_at < self.first_at + FIRST_BURST {
-            true => UNKNOWN_INTERVAL,
-            false => self.pause.max(SHORTEST_INTERVAL),
+        match self.has_repeated() {
+            true => self.pause.max(SHORTEST_INTERVAL),
+            false => UNKNOWN_INTERVAL,
         }
+    }
+
+    fn has_repeated(&self) -> bool {
+        self.seen_at >= self.first_at + FIRST_BURST
     }
 }
 

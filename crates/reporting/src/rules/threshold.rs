@@ -210,6 +210,12 @@ impl ThresholdEngine {
         self.siblings.values_mut().for_each(Siblings::on_tick);
     }
 
+    /// Forgets the silent series at this level that have no open alert, as after its resolution.
+    pub(crate) fn forget_silent(&mut self, level: ThresholdSeverity, open: &BTreeSet<SiblingsKey>) {
+        let without_alert = self.siblings.iter_mut().filter(|(key, _)| !open.contains(key));
+        without_alert.for_each(|(_, siblings)| siblings.forget_silent(level));
+    }
+
     /// The thresholds of this node, and then those of the mesh, each sorted by id.
     pub(crate) fn thresholds(&self) -> impl Iterator<Item = &Threshold> {
         self.own.values().chain(self.of_mesh.values())

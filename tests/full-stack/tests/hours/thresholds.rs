@@ -72,8 +72,29 @@ fn one_alert_follows_its_series_through_silence_restarts_and_a_lost_threshold() 
         assert!(site.alert(DEEP).title.contains("is 500 (queue=sms),"));
         assert_eq!((site.alert(DEEP).alert_id, site.duty(DEEP)), (first, CALLED));
 
-        site.depths(2, &[("mail", 1)], 3).await;
+        site.depths(2, &EMPTY, 3).await;
         assert_eq!(site.duty(DEEP), CLOSED);
+    });
+}
+
+#[test]
+fn a_full_queue_whose_worker_has_died_keeps_its_alert_until_that_is_resolved() {
+    play(async |site| {
+        site.watch(2, ThresholdScope::Mesh, "deep depth").await;
+        site.depths(2, &FULL, 1).await;
+        site.depths(2, &[("sms", 1)], 3).await;
+        site.restart(&[2]).await;
+        site.depths(2, &[("sms", 1)], 10).await;
+        assert_eq!(site.duty(DEEP), CALLED);
+
+        let alerts = site.fleet.node(1).alerts();
+        alerts.acknowledge(DEEP, "ann", None, Some("it is removed")).unwrap();
+        site.depths(2, &[("sms", 1)], 1).await;
+        assert_eq!(site.duty(DEEP), CLOSED);
+        site.depths(2, &[("sms", 500)], 1).await;
+        assert!(site.alert(DEEP).title.contains("is 500 (queue=sms),"));
+        site.depths(2, &[("sms", 1)], 3).await;
+        assert_eq!(site.duty(DEEP), (2, false));
     });
 }
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::{Digest, NodeId, Timestamp};
+use bellwether_message::{NodeId, Timestamp};
 use bellwether_text::shortened;
 
-use super::churn::{Churn, TagUse};
+use super::churn::{Churn, TagUse, is_of_one_run};
 use super::report::{MAX_NAME_BYTES, MAX_NUMBERS, Report};
 use super::{Gauge, GaugeKind, Limit, Pace, Sample, Series, SeriesId, Summary, labels_text};
 
@@ -50,6 +50,8 @@ struct Row {
     /// The series of the message's own value.
     id: Arc<SeriesId>,
     labels: Box<str>,
+    /// The text of the labels that are not passing, if any label is.
+    lasting: Option<Box<str>>,
     unit: Box<str>,
     value: f64,
     last_report: u64,
@@ -93,13 +95,22 @@ impl SeriesTable {
         let row = match self.rows.get_mut(self.key.as_slice()) {
             Some(row) => row,
             None => {
-                is_merged = report.kind.is_some() && self.drop_labels(report, metric_bytes, time.1, observer);
+                let mut passing = Vec::new();
+                is_merged =
+                    report.kind.is_some() && self.drop_labels(report, metric_bytes, time.1, observer, &mut passing);
                 self.write_key(report);
                 self.rows
                     .entry(self.key.as_slice().into())
-                    .or_insert_with(|| Row::new(report))
+                    .or_insert_with(|| Row::new(report, &passing))
             }
         };
+        if row.last_report > 0 && !row.has_repeated {
+            let metric = self.key.get(..metric_bytes).unwrap_or_default();
+            row.id
+                .labels
+                .keys()
+                .for_each(|name| self.churn.on_repeated(metric, name));
+        }
         (row.has_repeated, row.last_report) = (row.last_report > 0, self.reports);
         let before = row.entries.len();
         let limit = row.record(report, is_merged, time, observer);
@@ -129,19 +140,19 @@ impl SeriesTable {
         metric_bytes
     }
 
-    /// Takes the tags with ever new values out of the labels. Returns whether there were any.
+    /// Takes the tags with ever new values out of the labels. Returns whether one of them may have told two things apart.
+    /// `passing` gets the names of the passing labels.
     fn drop_labels(
         &mut self,
         report: &mut Report<'_>,
         metric_bytes: usize,
         now: Duration,
         observer: &impl Observer,
+        passing: &mut Vec<String>,
     ) -> bool {
-        let (metric, before) = (self.key.get(..metric_bytes).unwrap_or_default(), report.labels.len());
-        let of_metric = Digest::of(metric.iter().copied());
+        let (metric, mut is_merged) = (self.key.get(..metric_bytes).unwrap_or_default(), false);
         report.labels.retain(|(name, value)| {
-            let tag = Digest::of(of_metric.to_le_bytes().into_iter().chain(name.bytes()));
-            let tag_use = self.churn.on_value(tag, Digest::of(value.bytes()) as u32, now);
+            let tag_use = self.churn.on_value(metric, (name, value), now);
             if tag_use == TagUse::JustDropped {
                 let has_tag = |row: &Row| {
                     row.id
@@ -152,9 +163,16 @@ impl SeriesTable {
                 let dropped = self.rows.extract_if(|key, row| key.starts_with(metric) && has_tag(row));
                 self.len -= dropped.map(|(_, row)| row.entries.len()).sum::<usize>();
             }
-            tag_use == TagUse::Label || observer.selects(name, value)
+            if tag_use == TagUse::Label || observer.selects(name, value) {
+                return true;
+            }
+            match tag_use {
+                TagUse::Passing => passing.push(name.to_string()),
+                _ => is_merged |= !is_of_one_run(name, value),
+            }
+            tag_use == TagUse::Passing
         });
-        report.labels.len() < before
+        is_merged
     }
 
     /// Returns whether series had to go that were not overdue.
@@ -218,7 +236,7 @@ impl SeriesTable {
     /// The last values of the series that are not overdue, in any order.
     pub(crate) fn samples(&self, now: Duration) -> impl Iterator<Item = Sample<'_>> {
         let live = self.entries().filter(move |(_, entry)| !entry.pace.is_overdue(now));
-        live.map(|(row, entry)| entry.sample(&row.labels, false))
+        live.map(|(row, entry)| entry.sample(&row.labels, row.lasting.as_deref(), false))
     }
 
     /// The last value of each metric, whatever its labels.
@@ -246,7 +264,7 @@ impl SeriesTable {
 }
 
 impl Row {
-    fn new(report: &Report<'_>) -> Self {
+    fn new(report: &Report<'_>, passing: &[String]) -> Self {
         let labels = report.labels.iter().map(|(name, value)| (&**name, &**value));
         let id = SeriesId {
             name: report.name.to_string(),
@@ -260,8 +278,10 @@ impl Row {
         };
         // The key of an alert cannot have such a host, for example `shop@web-1`.
         let host = NodeId::new(&report.host).is_err().then_some(("node", &*report.host));
+        let lasting = labels.clone().filter(|(name, _)| passing.iter().all(|it| it != name));
         Self {
             kind: report.kind,
+            lasting: (!passing.is_empty()).then(|| labels_text(host.into_iter().chain(lasting)).into()),
             id: Arc::new(id),
             labels: labels_text(host.into_iter().chain(labels)).into(),
             unit: Box::default(),
@@ -310,7 +330,7 @@ impl Row {
                         .summary
                         .map_or(Summary::of(value), |before| before.and(Summary::of(value))),
                 );
-                observer.on_sample(&entry.sample(&self.labels, is_merged));
+                observer.on_sample(&entry.sample(&self.labels, self.lasting.as_deref(), is_merged));
             }
         }
         limit
@@ -346,10 +366,11 @@ impl Row {
 }
 
 impl Entry {
-    fn sample<'a>(&'a self, labels: &'a str, is_merged: bool) -> Sample<'a> {
+    fn sample<'a>(&'a self, labels: &'a str, lasting: Option<&'a str>, is_merged: bool) -> Sample<'a> {
         Sample {
             id: &self.id,
-            labels,
+            labels: lasting.filter(|_| !self.pace.has_repeated()).unwrap_or(labels),
+            passing: lasting.map(|lasting| [lasting, labels]),
             value: self.value,
             reported_at: self.reported_at,
             seen_at: self.pace.seen_at,

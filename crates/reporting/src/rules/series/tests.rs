@@ -120,8 +120,9 @@ fn a_tag_is_a_label_if_its_many_values_return_or_change_slowly() {
             hour * 3_600,
         );
     }
-    let count = |label| listed(&table).iter().filter(|line| line.contains(label)).count();
-    assert_eq!([count("queue="), count("version=")], [500, 500]);
+    let all = Vec::from_iter(table.samples(Duration::ZERO));
+    let count = |label| all.iter().filter(|it| it.id.labels.contains_key(label)).count();
+    assert_eq!([count("queue"), count("version")], [500, 500]);
 }
 
 #[test]

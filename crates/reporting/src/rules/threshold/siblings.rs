@@ -6,12 +6,10 @@ use std::time::Duration;
 use bellwether_message::Timestamp;
 
 use super::{Threshold, ThresholdRule, ThresholdSeverity};
-use crate::rules::series::{MISSED_REPORTS, Sample};
+use crate::rules::series::{MISSED_REPORTS, ROUND, Sample};
 
-/// First reports of series that come closer together are one round of a program, such as that over its queues.
-const ROUND: Duration = Duration::from_millis(200);
 /// After this many rounds with nothing but new series, each new series continues the streak of the previous one. Otherwise a
-/// metric that is tagged with the id of a request would not reach `sustained` until that tag stops being a label.
+/// metric that is tagged with the id of a request would not reach `sustained` until that tag is known to be passing.
 const ROUNDS_OF_NEW_SERIES: u32 = 5;
 
 /// The series by the [text of their labels](Sample::labels).
@@ -20,6 +18,10 @@ pub(crate) struct Siblings {
     pub(super) series: BTreeMap<Box<str>, Judged>,
     /// When any of them has last reported.
     seen_at: Duration,
+    /// When a report has last come without a dropped tag. From then on, a series with that tag only seems silent.
+    merged_at: Option<Duration>,
+    /// Number of values so far.
+    reports: u64,
     rounds_of_new_series: u32,
     last_streaks: [u32; 2],
 }
@@ -33,6 +35,12 @@ pub(crate) struct Judged {
     pub(crate) reported_at: Option<Timestamp>,
     pub(crate) seen_at: Duration,
     pub(crate) interval: Duration,
+    /// Whether siblings have reported between its bad values. They are not its successors then, so its silence ends nothing.
+    pub(crate) has_company: bool,
+    /// The number of its last value among those of all siblings.
+    last_report: u64,
+    /// All labels of its last value, if some of them are passing.
+    stands_for: Option<Box<str>>,
     raised: Option<ThresholdSeverity>,
     /// Consecutive values beyond any limit, and beyond the critical limit.
     streaks: [u32; 2],
@@ -47,6 +55,18 @@ impl Siblings {
     pub(super) fn on_sample(&mut self, rule: &ThresholdRule, sample: &Sample<'_>) -> [Option<ThresholdSeverity>; 2] {
         let is_next_round = sample.seen_at >= self.seen_at + ROUND;
         self.seen_at = self.seen_at.max(sample.seen_at);
+        self.merged_at = self.merged_at.max(sample.is_merged.then_some(sample.seen_at));
+        self.reports += 1;
+        // A series that reports again gets a name of its own, so that no new series takes its place.
+        if let Some([lasting, all]) = sample.passing.filter(|[_, all]| *all == sample.labels)
+            && self
+                .get(lasting)
+                .is_some_and(|it| it.stands_for.as_deref() == Some(all))
+            && !self.series.contains_key(all)
+            && let Some(series) = self.series.remove(lasting)
+        {
+            self.series.insert(all.into(), series);
+        }
         let series = match self.series.get_mut(sample.labels) {
             Some(series) => {
                 self.rounds_of_new_series = 0;
@@ -62,8 +82,11 @@ impl Siblings {
                 })
             }
         };
-        let before = series.level();
+        let (before, was_bad) = (series.level(), series.is_bad());
         series.on_sample(rule, sample);
+        let follows_sibling = std::mem::replace(&mut series.last_report, self.reports) + 1 < self.reports;
+        series.has_company = was_bad && series.is_bad() && (series.has_company || follows_sibling);
+        series.stands_for = sample.passing.map(|[_, all]| all.into());
         self.last_streaks = series.streaks;
         [before, series.level()]
     }
@@ -71,9 +94,17 @@ impl Siblings {
     /// Counts the reports that series miss. Call it about once a second.
     pub(super) fn on_tick(&mut self) {
         for series in self.series.values_mut() {
-            if series.counts() && self.seen_at >= series.missed_at.saturating_add(series.interval) {
+            series.has_company &= self.merged_at < Some(series.seen_at);
+            if !series.is_silent() && self.seen_at >= series.missed_at.saturating_add(series.interval) {
                 (series.missed, series.missed_at) = (series.missed + 1, self.seen_at);
             }
+        }
+    }
+
+    /// Lets the silent series at this level stop counting.
+    pub(super) fn forget_silent(&mut self, level: ThresholdSeverity) {
+        for series in self.series.values_mut().filter(|it| it.raised == Some(level)) {
+            series.has_company &= !series.is_silent();
         }
     }
 
@@ -110,7 +141,7 @@ impl Siblings {
             } else {
                 any
             };
-            series.raised > Some(level) || (series.raised < Some(level) && streak == 0)
+            series.raised > Some(level) || (series.raised < Some(level) && (streak == 0 || series.is_silent()))
         })
     }
 
@@ -121,11 +152,12 @@ impl Siblings {
 
 impl Judged {
     /// A series as an alert names it. It has its intervals from `now` on to report again.
-    pub(crate) fn named(host: &str, value: f64, interval: Duration, now: Duration) -> Self {
+    pub(crate) fn named(host: &str, value: f64, interval: Duration, has_company: bool, now: Duration) -> Self {
         Self {
             host: host.into(),
             value,
             interval,
+            has_company,
             missed_at: now,
             ..Self::default()
         }
@@ -136,9 +168,19 @@ impl Judged {
         self.raised.filter(|_| self.counts())
     }
 
-    /// False once it is overdue while its siblings report.
+    /// False once its siblings seem to have succeeded it.
     pub(crate) fn counts(&self) -> bool {
-        self.missed < MISSED_REPORTS
+        !self.is_silent() || (self.has_company && self.raised.is_some())
+    }
+
+    /// Whether it is overdue while its siblings report.
+    fn is_silent(&self) -> bool {
+        self.missed >= MISSED_REPORTS
+    }
+
+    /// Whether its last value was beyond a limit, or has kept its alert. A new series may have the streak of another.
+    fn is_bad(&self) -> bool {
+        self.level().is_some() || (self.last_report > 0 && self.streaks[0] > 0)
     }
 
     fn on_sample(&mut self, rule: &ThresholdRule, sample: &Sample<'_>) {

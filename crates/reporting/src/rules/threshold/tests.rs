@@ -40,6 +40,7 @@ fn sample(engine: &mut ThresholdEngine, names: [&str; 3], value: f64) -> Vec<Cro
             ..SeriesId::default()
         },
         labels: "",
+        passing: None,
         value,
         reported_at: Timestamp::from_millis(0),
         seen_at: Duration::ZERO,
@@ -85,6 +86,10 @@ impl Labelled {
 
     /// Reports a value with the label `of`. Returns whether any series is critical then.
     fn report(&mut self, seconds: u64, label: impl ToString, value: f64) -> bool {
+        self.report_with(seconds, &[("of", &label.to_string())], value)
+    }
+
+    fn report_with(&mut self, seconds: u64, labels: &[(&str, &str)], value: f64) -> bool {
         let mut report = Report::read(
             "performance_metric",
             "t",
@@ -92,7 +97,8 @@ impl Labelled {
             "a",
         )
         .unwrap();
-        (report.value, report.labels) = (value, vec![("of".into(), label.to_string().into())]);
+        let labels = labels.iter().map(|(name, value)| ((*name).into(), (*value).into()));
+        (report.value, report.labels) = (value, labels.collect());
         self.1.record(
             &mut report,
             (Timestamp::from_millis(0), Duration::from_secs(seconds)),
@@ -135,6 +141,73 @@ fn values_with_the_ids_of_requests_are_sustained_but_those_of_one_round_are_not(
     let mut node = Labelled::new(3);
     assert!((0..600).all(|id| node.report(id, id, 95.0) == (id >= 7)));
     assert_eq!((600..700).find(|id| !node.report(*id, id, 1.0)), Some(629));
+}
+
+/// Tags as programs write them, each with its value for a number.
+const OF_ONE_RUN: [(&str, fn(u64) -> String); 5] = [
+    ("when", |n| format!("2026-01-02T10:{:02}:{:02}+01:00", n / 60, n % 60)),
+    ("measuredAt", |n| format!("{}.5", 1_800_000_000 + n)),
+    ("timestamp", |n| (1_800_000_000 + n).to_string()),
+    ("run", |n| n.to_string()),
+    ("request_id", |n| format!("5f0c{n:04x}-77aa-4b1e-9d01-0242ac120002")),
+];
+
+#[test]
+fn a_time_or_the_id_of_a_run_changes_nothing_also_once_it_is_no_label() {
+    for (name, text) in OF_ONE_RUN {
+        let mut node = Labelled::new(3);
+        for n in 0..600 {
+            let value = if n % 7 < 4 { 95.0 } else { 1.0 };
+            let is_critical = node.report_with(n, &[(name, &text(n))], value);
+            assert_eq!(is_critical, (2..4).contains(&(n % 7)), "{name} {n}");
+        }
+    }
+}
+
+#[test]
+fn a_new_time_replaces_only_the_series_of_its_own_queue() {
+    for (name, text) in OF_ONE_RUN {
+        let mut node = Labelled::new(1);
+        for n in 0..600 {
+            let (queue, value) = (format!("q{}", n % 30), if n % 30 == 0 && n < 570 { 95.0 } else { 1.0 });
+            let is_critical = node.report_with(n, &[("queue", &queue), (name, &text(n))], value);
+            assert_eq!(is_critical, n < 570, "{name} {n}");
+        }
+    }
+}
+
+#[test]
+fn a_healthy_queue_replaces_no_full_one_in_a_slow_first_round_nor_when_it_is_new() {
+    let mut node = Labelled::new(1);
+    assert!((0..500).all(|n| node.report(n * 2, n % 100, if n % 100 == 0 { 95.0 } else { 1.0 })));
+    assert!(!node.report(1_000, 0, 1.0) && node.report(1_001, "new", 95.0) && node.report(1_002, "newer", 1.0));
+}
+
+#[test]
+fn any_tag_that_never_repeats_is_passing_after_five_minutes() {
+    let mut node = Labelled::new(1);
+    assert!((0..31).all(|n| !node.report(n * 10, n, 1.0)));
+    assert!(node.report(310, "bad", 95.0) && !node.report(320, "good", 1.0));
+}
+
+#[test]
+fn a_run_that_reports_again_is_a_series_of_its_own() {
+    let mut node = Labelled::new(2);
+    let mut report = |seconds, run, value| node.report_with(seconds, &[("run", run)], value);
+    assert!(!report(0, "1", 95.0) && report(5, "1", 95.0) && report(6, "2", 1.0));
+    assert!(!report(10, "1", 1.0));
+}
+
+#[test]
+fn a_silent_series_counts_until_it_is_forgotten_if_siblings_have_reported_between_its_bad_values() {
+    let mut node = Labelled::new(1);
+    assert!(node.report(0, "mail", 95.0) && node.report(5, "sms", 1.0) && node.report(10, "mail", 95.0));
+    assert!((2..1_000).all(|round| node.report(round * 10, "sms", 1.0)));
+    let open = node.0.siblings.keys().cloned().collect();
+    node.0.forget_silent(ThresholdSeverity::Critical, &open);
+    assert!(node.report(10_000, "sms", 1.0));
+    node.0.forget_silent(ThresholdSeverity::Critical, &BTreeSet::new());
+    assert!(!node.report(10_010, "sms", 1.0));
 }
 
 #[test]
