@@ -20,8 +20,9 @@ const MAX_NODES: usize = 16;
 const REST_AFTER: (u32, u32) = (75, 100);
 /// A node is asked itself after this many rounds without a new heartbeat. At rest, every second round brings one.
 const ASKED_AFTER: u32 = 2;
-/// It is missed after this many: among up to [`FEW`] nodes, and among more. Random contacts take about as long.
-const MISSED_AFTER: (u32, u32) = (3, 4);
+/// It is missed after this many: among up to [`FEW`] nodes, and among more, where its last heartbeat also takes time to spread.
+/// The first two may have passed before it fell silent. With fewer, it would be down after a pause that random contacts tolerate.
+const MISSED_AFTER: (u32, u32) = (5, 4);
 const FEW: usize = 4;
 /// Rounds after a rest in which silence is still counted here, until chitchat has forgotten the rare heartbeats.
 const COUNTED_FOR: u32 = super::WINDOW as u32;
@@ -213,7 +214,7 @@ mod tests {
     #[test]
     fn a_node_is_missed_until_it_is_heard_of_however_long_that_takes() {
         let mut view = View::after_calm(0, 3);
-        view.contacts(3, &[2]);
+        view.contacts(MISSED_AFTER.0, &[2]);
         view.heartbeats.extend((3..40).map(|node| (id(node), 0)));
         view.contacts(10 * COUNTED_FOR, &[2]);
         assert_eq!(view.rest.missed(), [id(2)].into());

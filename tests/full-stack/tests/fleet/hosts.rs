@@ -297,8 +297,12 @@ impl Fleet {
     }
 
     pub(crate) fn cut(&self, one: &[usize], other: &[usize]) -> u64 {
+        self.impair(one, other, Impairment::Cut)
+    }
+
+    pub(crate) fn impair(&self, one: &[usize], other: &[usize], impairment: Impairment) -> u64 {
         let [one, other] = [one, other].map(|hosts| Hosts::of(hosts.iter().map(|host| self.hosts[host].at)));
-        self.net.impose(Condition::both_ways(one, other, Impairment::Cut))
+        self.net.impose(Condition::both_ways(one, other, impairment))
     }
 
     pub(crate) fn open_alerts(&self, host: usize) -> Vec<String> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bellwether::MemberState;
+use bellwether_full_stack::net::Impairment;
 use tokio::time::sleep;
 
 use crate::{Fleet, number};
@@ -61,6 +62,31 @@ async fn only_the_dead_are_suspected_at_rest_and_they_are_down_within_three_seco
             );
         }
         fleet.lose_power(dead).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_pauses_at_rest_for_a_second_and_a_half_is_not_down() {
+    for hosts in [3, 5] {
+        pause_in_turn(&fleet_of(hosts).await).await;
+    }
+}
+
+async fn pause_in_turn(fleet: &Fleet) {
+    // The hub and another host, at each phase of two rounds.
+    for (phase, paused) in (0..8).flat_map(|phase| [(phase, 1), (phase, 3)]) {
+        let others = Vec::from_iter(fleet.running().into_iter().filter(|host| *host != paused));
+        sleep(Duration::from_secs(28) + STEP * phase).await;
+        let pause = fleet.impair(&[paused], &others, Impairment::Held);
+        for step in 0..40 {
+            if STEP * step == Duration::from_millis(1_500) {
+                fleet.net.lift(pause);
+            }
+            sleep(STEP).await;
+            for member in others.iter().flat_map(|host| fleet.node(*host).members()) {
+                assert_ne!(member.state, MemberState::Down, "phase {phase}: {member:?}");
+            }
+        }
     }
 }
 
