@@ -16,8 +16,12 @@ HIDDEN = {"other": "#[doc(hidden)]"}
 # The keys under which an item lists the ids of its parts.
 PARTS = ("items", "impls", "fields", "variants", "tuple")
 # No package exports or returns these types. They are only parameters of `ReportingNode::start`, `Life::of` and
-# `MemberLife::of`, so a program cannot name them.
-ONLY_PARAMETERS = (("struct", "bellwether_mesh", "mesh", "Mesh"), ("struct", "bellwether_protocol", "life", "Notice"))
+# `MemberLife::of`, so a program cannot name them, nor build them from their fields.
+ONLY_PARAMETERS = (
+    ("struct", "bellwether_mesh", "mesh", "Mesh"),
+    ("struct", "bellwether_protocol", "life", "Notice"),
+    ("struct", "bellwether_protocol", "life", "registrar", "Traits"),
+)
 
 # The name of a crate, and the id of an item in it.
 Place = tuple[str, int]

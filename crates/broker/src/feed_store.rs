@@ -45,7 +45,8 @@ pub trait FeedStore: fmt::Debug + Send + Sync {
         self.find_last_within((Epoch(0), 0)..before, count, None, is_wanted)
     }
 
-    /// Searches like [`find_last`](Self::find_last), but only among `places`. May leave out what the `sieve` rules out.
+    /// Searches like [`find_last`](Self::find_last), but only among `places`. May leave out what the sieve rules out.
+    /// Each of the two methods uses the other by default, so a store has to implement one.
     ///
     /// # Errors
     /// The files cannot be read at present.
@@ -53,9 +54,13 @@ pub trait FeedStore: fmt::Debug + Send + Sync {
         &self,
         places: Range<(Epoch, u64)>,
         count: usize,
-        sieve: Option<&Arc<dyn Sieve>>,
+        _sieve: Option<&Arc<dyn Sieve>>,
         is_wanted: &mut dyn FnMut(&Envelope) -> bool,
-    ) -> io::Result<Option<(Epoch, u64)>>;
+    ) -> io::Result<Option<(Epoch, u64)>> {
+        self.find_last(places.end, count, &mut |message| {
+            places.contains(&(message.source().epoch, message.seq())) && is_wanted(message)
+        })
+    }
 
     /// The place at which the oldest file begins, if that is known. Does not block.
     fn oldest(&self) -> Option<(Epoch, u64)> {
