@@ -1,5 +1,8 @@
 //! A message that a client publishes, whatever protocol and format it used.
 
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
 use bellwether::catalogue::alert::look_alike_warning;
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
@@ -53,19 +56,34 @@ impl Publication {
         node: &Node,
         session: &Session,
     ) -> usize {
-        let (instance, limits, mut payloads) = (self.instance, session.limits(), payloads.peekable());
-        let has_rate = limits.messages_per_second.is_some() || limits.bytes_per_second.is_some();
-        let Some(&(content_type, _)) = payloads.peek().filter(|_| !has_rate && self.is_plain(node, session)) else {
+        let (instance, mut payloads) = (self.instance, payloads.peekable());
+        let Some(&(content_type, payload)) = payloads.peek().filter(|_| self.is_immediate(node, session)) else {
             return 0;
         };
+        let mut first = Self {
+            instance,
+            draft: self.draft.clone().payload(content_type.clone(), payload),
+            assurance: self.assurance.clone(),
+        };
+        // The first message passes the checks of a single one. The others differ only in their payloads.
+        let admitting = async {
+            let searched = first.search(node, session).await?;
+            first.admit(&searched, node, session).await
+        };
+        if !matches!(
+            pin!(admitting).poll(&mut Context::from_waker(Waker::noop())),
+            Poll::Ready(Ok(_))
+        ) {
+            return 0;
+        }
         let most = TOGETHER_PAYLOAD_BYTES
-            .min(limits.payload_bytes)
+            .min(session.limits().payload_bytes)
             .min(node.max_payload_bytes(instance));
         let alike = Vec::from_iter(payloads.map_while(|(its_type, payload)| {
             let fits = its_type == content_type && payload.len() <= most;
-            (fits && (!its_type.is_json() || check_json_depth(payload).is_ok())).then_some(payload)
+            (fits && check_payload(its_type, payload).is_ok()).then_some(payload)
         }));
-        let mut draft = self.draft.clone().payload(content_type.clone(), Vec::new());
+        let mut draft = first.draft;
         let (mut published, mut wakeups) = (0, Wakeups::default());
         while published < alike.len() {
             // The node may take fewer, such as on a topic with another spelling.
@@ -79,18 +97,18 @@ impl Publication {
         published
     }
 
-    /// Whether the client may publish such messages, and the node neither reads them nor waits for anything.
-    fn is_plain(&self, node: &Node, session: &Session) -> bool {
-        let (instance, draft) = (self.instance, &self.draft);
+    /// Whether the node neither counts nor reads such messages, and waits for nothing. They may still be refused.
+    fn is_immediate(&self, node: &Node, session: &Session) -> bool {
+        let (instance, draft, limits) = (self.instance, &self.draft, session.limits());
         instance == Instance::Events
+            && limits.messages_per_second.is_none()
+            && limits.bytes_per_second.is_none()
             && self.assurance == Assurance::default()
             && draft.headers.is_empty()
             && draft.reply_to.is_none()
             && !node.is_on_disk(instance)
             && node.event_types().of(instance, draft).is_none()
             && look_alike_warning(instance, draft).is_none()
-            && check_not_of_process(node, instance, &draft.topic).is_ok()
-            && session.caller().may_publish(instance, draft.topic.as_str()).is_ok()
     }
 
     /// Checks the client's permission and the message, and then whether another node has it already.
@@ -270,9 +288,16 @@ pub(crate) fn check_message(
             let words = format!("the payload is not JSON, although that is its content type: {err}");
             Refusal::new(Reason::BadJson, words)
         })?;
-        check_json_depth(&draft.payload)?;
     }
-    Ok(())
+    check_payload(&draft.content_type, &draft.payload)
+}
+
+/// Checks a payload that is of its content type. Each message passes this, also in a batch.
+fn check_payload(content_type: &ContentType, payload: &[u8]) -> Result<(), Refusal> {
+    match content_type.is_json() {
+        true => check_json_depth(payload),
+        false => Ok(()),
+    }
 }
 
 /// The receipt for a message that is published when it is due.
