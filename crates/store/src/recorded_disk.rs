@@ -74,6 +74,15 @@ pub enum Operation {
         /// The bytes.
         bytes: Vec<u8>,
     },
+    /// A file was cut after its first bytes, and got zeros behind them.
+    Pad {
+        /// Path of the file.
+        file: String,
+        /// Number of bytes that stay.
+        end: usize,
+        /// Number of zeros.
+        zeros: usize,
+    },
     /// A file was synced.
     Sync(String),
     /// A file failed to sync. As on Linux, writes since the last sync will never reach the disk.
@@ -457,6 +466,25 @@ impl DiskFile for RecordedFile {
         }
     }
 
+    /// Writes the zeros that fit.
+    fn pad(&self, end: u64, wanted: usize) -> io::Result<()> {
+        let mut state = self.disk.0.lock();
+        if wanted > 0 { state.grow() } else { state.change() }?;
+        let free = state.capacity.map_or(wanted, |all| all.saturating_sub(state.used()));
+        let (end, file) = (
+            end as usize,
+            state.files.get_mut(&self.name).ok_or(ErrorKind::NotFound)?,
+        );
+        let zeros = wanted.min(file.len().saturating_sub(end) + free);
+        pad(file, end, zeros);
+        let file = self.name.clone();
+        state.operations.push(Operation::Pad { file, end, zeros });
+        match zeros == wanted {
+            true => Ok(()),
+            false => Err(ErrorKind::StorageFull.into()),
+        }
+    }
+
     fn sync(&self) -> io::Result<()> {
         let mut state = self.disk.0.lock();
         let synced = state.sync();
@@ -467,6 +495,11 @@ impl DiskFile for RecordedFile {
         });
         synced
     }
+}
+
+fn pad(file: &mut Vec<u8>, end: usize, zeros: usize) {
+    file.truncate(end);
+    file.extend_from_slice(&vec![0; end + zeros - file.len()]);
 }
 
 fn put(file: &mut Vec<u8>, at: usize, bytes: &[u8]) {

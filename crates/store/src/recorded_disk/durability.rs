@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
-use super::{Files, Operation, put};
+use super::{Files, Operation, pad, put};
 
 /// Disks write this many bytes at once, or none of them.
 const SECTOR_BYTES: usize = 512;
@@ -38,13 +38,16 @@ impl Durability {
                 self.contents.push(Default::default());
             }
             Operation::Write { file, at, bytes } => put(&mut self.contents[self.names_now[file]].1, *at, bytes),
+            Operation::Pad { file, end, zeros } => pad(&mut self.contents[self.names_now[file]].1, *end, *zeros),
             Operation::Sync(name) => {
                 let (synced, written) = &mut self.contents[self.names_now[name]];
                 synced.clone_from(written);
             }
             Operation::FailedSync(name) => {
                 let (synced, written) = &mut self.contents[self.names_now[name]];
-                written[synced.len()..].fill(0);
+                let len = written.len();
+                written.clone_from(synced);
+                written.resize(len, 0);
             }
             Operation::Remove(name) => drop(self.names_now.remove(name)),
             Operation::Rename(from, to) => {
@@ -151,23 +154,29 @@ fn draw_contents(synced: &[u8], written: &[u8], below: &mut dyn FnMut(u64) -> u6
     file
 }
 
-/// The sectors that were written since the last sync: files are only appended to.
+/// The sectors that were written since the last sync: from the end of the file, or of what is before its zeros, to the last
+/// one that is not only zeros.
 fn unsynced(synced: &[u8], written: &[u8]) -> Range<usize> {
-    synced.len() / SECTOR_BYTES..written.len().div_ceil(SECTOR_BYTES)
+    let same = synced.iter().zip(written).take_while(|(old, new)| old == new).count();
+    let end = written.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    same / SECTOR_BYTES..end.max(same).div_ceil(SECTOR_BYTES)
 }
 
 /// A file of which some of the sectors that were written since the last sync have reached the disk. All other sectors
-/// are zeros. Also returns the sizes that it may have: the end of any sector from the last of them on.
+/// are as before, or zeros. Also returns the sizes that it may have: the end of any sector from the last of them on. It is
+/// shorter than before only if it was cut.
 fn with_sectors(synced: &[u8], written: &[u8], has: &dyn Fn(usize) -> bool) -> (Vec<u8>, Vec<usize>) {
     let mut file = synced.to_vec();
     file.resize(written.len().max(synced.len()), 0);
     let end_of = |sector: usize| ((sector + 1) * SECTOR_BYTES).min(written.len());
-    let mut shortest = synced.len();
+    let mut shortest = synced.len().min(written.len());
     for sector in unsynced(synced, written).filter(|sector| has(*sector)) {
         let place = sector * SECTOR_BYTES..end_of(sector);
-        shortest = place.end;
+        shortest = shortest.max(place.end);
         file[place.clone()].copy_from_slice(&written[place]);
     }
-    let sizes = unsynced(synced, written).map(end_of).filter(|end| *end >= shortest);
-    (file, sizes.collect())
+    let ends = unsynced(synced, written).map(end_of).chain([written.len()]);
+    let mut sizes = Vec::from_iter(ends.filter(|end| *end >= shortest));
+    sizes.dedup();
+    (file, sizes)
 }

@@ -195,6 +195,40 @@ fn zeros_that_were_written_ahead_stay_only_after_a_crash_and_cost_no_message() {
 }
 
 #[test]
+fn a_power_failure_among_zeros_that_were_written_ahead_costs_no_stored_message() {
+    let disk = RecordedDisk::default();
+    let mut stream = Open::new(&disk);
+    let mut stored = vec![0];
+    // The messages span sectors, and use up the first zeros. A pause removes the second.
+    for number in 1..=140 {
+        let (batches, time) = (stream.seal(1, 400), Timestamp::from_millis(1));
+        stream.writer.append(&batches, time, None, None).unwrap();
+        stream.last = number;
+        stored.push(disk.operation_count());
+    }
+    stream.writer.close();
+    stream.append(1, 1);
+    let operations = disk.operations();
+    let is_pad = |at: &usize| matches!(operations[*at], Operation::Pad { .. });
+    let pads = Vec::from_iter((0..operations.len()).filter(is_pad));
+    assert_eq!(pads.len(), 3);
+    for done in pads.into_iter().flat_map(|at| at + 1..=operations.len().min(at + 5)) {
+        let least = stored.iter().rposition(|count| *count <= done).unwrap() as u64;
+        crate::recorded_disk::after_power_failure(&operations[..done], |files| {
+            let left = RecordedDisk::with_files(files);
+            let mut stream = Open::new(&left);
+            assert!((least..=least + 1).contains(&stream.last), "{} of {least}", stream.last);
+            stream.append(1, 1);
+            assert_eq!(
+                Open::new(&left).read_from(1),
+                all(stream.last),
+                "after {done} operations"
+            );
+        });
+    }
+}
+
+#[test]
 fn a_file_that_is_cut_anywhere_costs_only_what_was_stored_last() {
     let disk = RecordedDisk::default();
     let mut stream = Open::new(&disk);
