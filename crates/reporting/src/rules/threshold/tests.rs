@@ -143,8 +143,11 @@ fn values_with_the_ids_of_requests_are_sustained_but_those_of_one_round_are_not(
     assert_eq!((600..700).find(|id| !node.report(*id, id, 1.0)), Some(629));
 }
 
-/// Tags as programs write them, each with its value for a number.
-const OF_ONE_RUN: [(&str, fn(u64) -> String); 5] = [
+/// The name of a tag, and its value for a number.
+type Tag = (&'static str, fn(u64) -> String);
+
+/// Tags as programs write them.
+const OF_ONE_RUN: [Tag; 5] = [
     ("when", |n| format!("2026-01-02T10:{:02}:{:02}+01:00", n / 60, n % 60)),
     ("measuredAt", |n| format!("{}.5", 1_800_000_000 + n)),
     ("timestamp", |n| (1_800_000_000 + n).to_string()),
