@@ -1,50 +1,9 @@
 //! The commands of the program, one module each, with its arguments and its work.
 
-mod alerts;
-mod backup;
-mod breaker;
-mod broadcast;
-mod catalogue;
-mod config;
-mod contexts;
-mod control;
-mod demo;
-mod doctor;
-mod endpoints;
-mod groups;
-mod health;
-mod healthcheck;
-mod integration;
-mod keys;
-mod kv;
-mod later;
-mod lists;
-mod logs;
-mod message_command;
-mod metrics;
-mod processes;
-mod publish;
-mod reply;
-mod request;
-mod run;
-mod say;
-mod secret;
-mod services;
-mod shell;
-mod silence;
-mod start;
-mod store;
-mod streams;
-mod sub;
-mod subscribe;
-mod subsystems;
-mod tail;
-mod thresholds;
-mod token;
-mod top;
-mod trace;
-mod validate;
-mod work;
+mod durable;
+mod messaging;
+mod monitoring;
+mod operating;
 
 use crate::failure::Failure;
 use crate::logging;
@@ -74,75 +33,75 @@ macro_rules! commands {
 
 commands! {
     "Every day" {
-        Top(top::Top),
-        Services(services::Services),
-        Alerts(alerts::Alerts),
-        Ack(alerts::Acknowledge),
-        Silence(silence::Silence),
-        Logs(logs::Logs),
-        Metrics(metrics::Metrics),
-        Members(lists::Members),
-        Doctor(doctor::Doctor),
-        Pub(publish::Publish),
-        Sub(sub::Sub),
+        Top(operating::top::Top),
+        Services(monitoring::services::Services),
+        Alerts(monitoring::alerts::Alerts),
+        Ack(monitoring::alerts::Acknowledge),
+        Silence(monitoring::silence::Silence),
+        Logs(monitoring::logs::Logs),
+        Metrics(monitoring::metrics::Metrics),
+        Members(operating::lists::Members),
+        Doctor(operating::doctor::Doctor),
+        Pub(messaging::publish::Publish),
+        Sub(messaging::sub::Sub),
     }
     "Run a node" {
-        Start(start::Start),
-        Demo(demo::Demo),
+        Start(operating::start::Start),
+        Demo(operating::demo::Demo),
     }
     "More about messages" {
-        Later(later::Later),
-        Tail(tail::Tail),
-        Trace(trace::Trace),
-        Request(request::Request),
-        Reply(reply::Reply),
+        Later(messaging::later::Later),
+        Tail(messaging::tail::Tail),
+        Trace(messaging::trace::Trace),
+        Request(messaging::request::Request),
+        Reply(messaging::reply::Reply),
     }
     "Distribute work" {
-        Work(work::Work),
-        Groups(groups::Groups),
-        Processes(processes::Processes),
+        Work(durable::work::Work),
+        Groups(durable::groups::Groups),
+        Processes(durable::processes::Processes),
     }
     "Keep events" {
-        Streams(streams::Streams),
-        Kv(kv::Kv),
-        Backup(backup::Backup),
-        Restore(backup::Restore),
+        Streams(durable::streams::Streams),
+        Kv(durable::kv::Kv),
+        Backup(durable::backup::Backup),
+        Restore(durable::backup::Restore),
     }
     "Use typed messages" {
-        Catalogue(catalogue::Catalogue),
-        Validate(validate::Validate),
-        Say(say::Say),
-        Broadcast(broadcast::Broadcast),
+        Catalogue(messaging::catalogue::Catalogue),
+        Validate(messaging::validate::Validate),
+        Say(messaging::say::Say),
+        Broadcast(monitoring::broadcast::Broadcast),
     }
     "Look into one node" {
-        Instances(lists::Instances),
-        Subscribers(lists::Subscribers),
-        Healthcheck(healthcheck::Healthcheck),
+        Instances(operating::lists::Instances),
+        Subscribers(operating::lists::Subscribers),
+        Healthcheck(operating::healthcheck::Healthcheck),
     }
     "Handle reports" {
-        Run(run::Run),
-        Integration(integration::Integration),
-        Thresholds(thresholds::Thresholds),
-        Health(health::Health),
-        Subsystems(subsystems::Subsystems),
-        Breaker(breaker::Breaker),
+        Run(monitoring::run::Run),
+        Integration(monitoring::integration::Integration),
+        Thresholds(monitoring::thresholds::Thresholds),
+        Health(monitoring::health::Health),
+        Subsystems(monitoring::subsystems::Subsystems),
+        Breaker(monitoring::breaker::Breaker),
     }
     "Operate a node" {
-        Config(config::ConfigCommand),
-        Reload(control::Reload),
-        Drain(control::Drain),
-        Leave(control::Leave),
-        Forget(control::Forget),
-        Endpoints(endpoints::Endpoints),
-        Store(store::Store),
-        Secret(secret::Secret),
-        Keys(keys::Keys),
-        Token(token::Token),
+        Config(operating::config::ConfigCommand),
+        Reload(operating::control::Reload),
+        Drain(operating::control::Drain),
+        Leave(operating::control::Leave),
+        Forget(operating::control::Forget),
+        Endpoints(monitoring::endpoints::Endpoints),
+        Store(operating::store::Store),
+        Secret(operating::secret::Secret),
+        Keys(operating::keys::Keys),
+        Token(operating::token::Token),
     }
     "Set up this program" {
-        Context(contexts::ContextCommand),
-        Completions(shell::Completions),
-        Man(shell::Man),
+        Context(operating::contexts::ContextCommand),
+        Completions(operating::shell::Completions),
+        Man(operating::shell::Man),
     }
 }
 

@@ -11,9 +11,11 @@ use bellwether_access::Access;
 use bellwether_delivery::{Reason, Refusal, max_payload_bytes};
 use bellwether_outside::Endpoints;
 
-use crate::control::Control;
-use crate::mesh_view::KeptSnapshots;
-use crate::{body, client, dashboard, guard, routes};
+use crate::http::{body, client, guard};
+use crate::monitoring::dashboard;
+use crate::operating::control::Control;
+use crate::operating::mesh_view::KeptSnapshots;
+use crate::routes;
 
 /// Maximum size of a message in JSON without its payload: 4 KiB of headers, escaped, and a dozen short texts.
 const MAX_FIELDS_BYTES: usize = 64 * 1024;
@@ -49,7 +51,7 @@ impl Api {
             .layer(count.clone())
             .layer(middleware::from_fn(body::unpack))
             .layer(middleware::from_fn(authenticate))
-            .merge(crate::phoenix::router(self.node.clone(), self.access.clone()).route_layer(count))
+            .merge(crate::messaging::phoenix::router(self.node.clone(), self.access.clone()).route_layer(count))
             .merge(dashboard::router())
             .layer(middleware::from_fn(guard))
             .with_state(self)

@@ -1,4 +1,4 @@
-//! The gateway and its listeners. [`crate::connection`] serves the clients, and [`crate::api`] answers their requests.
+//! The gateway and its listeners. [`crate::http::connection`] serves the clients, and [`crate::api`] answers their requests.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -18,13 +18,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::Api;
-use crate::control::Control;
-use crate::guard::{OtherOrigins, OwnHosts};
-use crate::listener::{AcceptedConnection, BoundListener, Listener, TeamListener, Tls};
-use crate::mesh_view::KeptSnapshots;
-use crate::request_timer::IdleConnections;
-use crate::socket_file::{SocketError, SocketFile};
-use crate::{circuit_breaker, connection};
+use crate::http::connection;
+use crate::http::guard::{OtherOrigins, OwnHosts};
+use crate::http::listener::{AcceptedConnection, BoundListener, Listener, TeamListener, Tls};
+use crate::http::request_timer::IdleConnections;
+use crate::http::socket_file::{SocketError, SocketFile};
+use crate::monitoring::circuit_breaker;
+use crate::operating::control::Control;
+use crate::operating::mesh_view::KeptSnapshots;
 
 /// Time for open requests to finish once the gateway is stopped. After that their connections are closed.
 const STOP_WAIT: Duration = Duration::from_secs(2);

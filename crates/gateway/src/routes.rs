@@ -23,13 +23,14 @@ use serde_json::{Map, Value, json};
 
 pub(crate) use self::route::{Need, Route, erased, list_routes};
 use crate::api::Api;
-use crate::request::accepts;
-use crate::{
-    alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
-    groups, integration, job_answer, later, mesh_view, metrics, otlp, probes, problems, processes, publish, series,
-    services, silences, socket, streams, subscribe, subscription_health, subsystems, team, thresholds, topics,
-    typed_publish, views, work,
+use crate::durable::{backup, buckets, dead_letters, groups, job_answer, processes, streams, work};
+use crate::http::request::accepts;
+use crate::messaging::{catalogue, event_types, later, publish, socket, subscribe, typed_publish};
+use crate::monitoring::{
+    alerts, broadcast, circuit_breaker, endpoints, integration, otlp, problems, series, services, silences,
+    subscription_health, subsystems, team, thresholds,
 };
+use crate::operating::{control, mesh_view, metrics, probes, topics, views};
 
 /// Version of the OpenAPI specification.
 const OPENAPI: &str = "3.1.0";
@@ -125,7 +126,7 @@ async fn openapi(State(api): State<Api>) -> Response {
     if own.is_empty() {
         return ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.clone()).into_response();
     }
-    crate::response::large_json(move || typed_paths::added_to(openapi_document(), &own)).await
+    crate::http::response::large_json(move || typed_paths::added_to(openapi_document(), &own)).await
 }
 
 /// The OpenAPI document of the listener's routes. At `/openapi.json`, it also has a path for each message type and helper.

@@ -28,12 +28,12 @@ use tokio::time::Interval;
 pub(crate) use self::living::CachedMembers;
 pub use self::living::MemberSet;
 pub use self::start::{MeshError, MeshSettings};
-use crate::copies;
-use crate::metrics::{GossipFigures, LinkFigures};
-use crate::replay::{self, Replay, Replays};
-use crate::session::Session;
+use crate::feeds::copies;
+use crate::feeds::replay::{self, Replay, Replays};
+use crate::linking::metrics::{GossipFigures, LinkFigures};
+use crate::linking::session::Session;
+use crate::network::unauthenticated::UnauthenticatedPeers;
 use crate::shared::Shared;
-use crate::unauthenticated::UnauthenticatedPeers;
 
 /// A node's part of the mesh. Cheap to clone.
 #[derive(Clone)]

@@ -11,8 +11,8 @@ use bellwether_message::{Instance, NodeId};
 use bellwether_store::{Disk, OsDisk};
 
 use crate::host::Host;
+use crate::messaging::spans::Spans;
 use crate::node::{Node, StartError};
-use crate::spans::Spans;
 
 /// Configures a node; [`start`](Self::start) starts it.
 ///

@@ -56,40 +56,13 @@
 //! have the state of the mesh, [`emitters`] deliver the events of event stores, and a [`log_bridge`] publishes a
 //! program's log records.
 
-#[doc(hidden)]
-pub mod backup;
 mod builder;
-mod clean_stops;
 mod directory_lock;
-mod disk_alerts;
-mod epoch_file;
-pub mod event_types;
+mod durable;
 pub mod host;
-pub mod keys;
-mod known_members;
-pub mod later;
-pub mod members;
+mod messaging;
+mod monitoring;
 mod node;
-mod os_process;
-mod problems;
-pub mod processes;
-pub mod publishing;
-mod reach;
-mod readiness;
-mod reporting;
-mod selection;
-mod snapshot;
-mod span_counts;
-#[cfg(feature = "otel")]
-mod spans;
-#[cfg(not(feature = "otel"))]
-#[path = "no_spans.rs"]
-mod spans;
-mod storage;
-mod stored_names;
-pub mod streams;
-mod witness;
-pub mod work;
 
 #[doc(inline)]
 pub use bellwether_broker::{Delivery, Gap, PublishError, SubscribeError};
@@ -106,11 +79,17 @@ pub use bellwether_reporting::integration::{Integration, PublishTypedError};
 
 pub use self::builder::NodeBuilder;
 #[doc(hidden)]
-pub use self::known_members::remembered_members;
-pub use self::node::{Node, StartError};
+pub use self::durable::backup;
 #[doc(inline)]
-pub use self::publishing::Confirmed;
-pub use self::stored_names::with_stored_name;
+pub use self::durable::{processes, streams, work};
+#[doc(hidden)]
+pub use self::messaging::known_members::remembered_members;
+#[doc(inline)]
+pub use self::messaging::publishing::Confirmed;
+pub use self::messaging::stored_names::with_stored_name;
+#[doc(inline)]
+pub use self::messaging::{event_types, keys, later, publishing};
+pub use self::node::{Node, StartError};
 #[doc(inline)]
 pub use bellwether_message::views::LiveReport;
 
@@ -124,6 +103,27 @@ pub use bellwether_reporting::{
 };
 #[doc(inline)]
 pub use {bellwether_access as access, bellwether_catalogue as catalogue, bellwether_config as config};
+
+/// Hosts that come and go: the states of members, and how a node stops, retires or is forgotten.
+///
+/// ```rust,no_run
+/// # async fn example(node: bellwether::Node) -> Result<(), Box<dyn std::error::Error>> {
+/// // Passes streams and copies to other nodes. If that is not possible, it fails, and the node goes on.
+/// node.retire().await?;
+/// node.leave().await;
+/// for item in node.left_behind() {
+///     eprintln!("{}", item.words);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+pub mod members {
+    #[doc(inline)]
+    pub use bellwether_mesh::{ForgetError, Life, MemberLife};
+
+    pub use crate::durable::kept::{Fate, Kept, KeptKind};
+    pub use crate::durable::retiring::RetireError;
+}
 
 /// The parts of a message, their limits, and why one is invalid.
 pub mod messages {
@@ -147,9 +147,9 @@ pub mod subscriptions {
     pub use bellwether_message::{SubscriptionScope, SubscriptionScopeError};
 
     #[doc(hidden)]
-    pub use crate::reach::KnownNodes;
-    pub use crate::reach::Reach;
-    pub use crate::selection::SubscribeOptions;
+    pub use crate::messaging::reach::KnownNodes;
+    pub use crate::messaging::reach::Reach;
+    pub use crate::messaging::selection::SubscribeOptions;
     #[doc(hidden)]
     pub use bellwether_mesh::{Candidate, Filter, MissingSpan, NodeTimes, NoticeTimes, Query, Search, StreamPosition};
 }
@@ -168,14 +168,14 @@ pub mod status {
     #[doc(inline)]
     pub use bellwether_reporting::InstanceInfo;
 
-    pub use crate::node::Stopped;
-    pub use crate::os_process::ProcessFigures;
-    pub use crate::readiness::{MissingMember, Readiness};
-    pub use crate::snapshot::{InstanceRow, LaneRow, LinkRow, ProcessRow, SNAPSHOTS, Snapshot, WorstRow};
-    pub use crate::span_counts::SpanCounts;
+    pub use crate::messaging::readiness::{MissingMember, Readiness};
+    pub use crate::messaging::span_counts::SpanCounts;
     #[cfg(feature = "otel")]
-    pub use crate::spans::SPANS_PER_SECOND;
-    pub use crate::storage::KeepError;
+    pub use crate::messaging::spans::SPANS_PER_SECOND;
+    pub use crate::messaging::storage::KeepError;
+    pub use crate::monitoring::os_process::ProcessFigures;
+    pub use crate::monitoring::snapshot::{InstanceRow, LaneRow, LinkRow, ProcessRow, SNAPSHOTS, Snapshot, WorstRow};
+    pub use crate::node::Stopped;
     #[doc(inline)]
     pub use bellwether_message::views::{ClientInfo, Subscriber};
 }

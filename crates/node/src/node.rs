@@ -2,7 +2,6 @@
 
 mod starting;
 mod stopping;
-mod subscribing;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -25,17 +24,18 @@ use tokio::sync::Semaphore;
 pub use self::starting::StartError;
 pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
-use crate::clean_stops::CleanStops;
 use crate::directory_lock::DirectoryLock;
-use crate::event_types::EventTypes;
-use crate::known_members::MembersFile;
-use crate::later::LaterMessages;
-use crate::members::{Inventories, Kept};
-use crate::processes::Processes;
-use crate::publishing::Elsewhere;
-use crate::spans::Spans;
-use crate::storage::Feeds;
-use crate::witness::Witness;
+use crate::durable::inventory::Inventories;
+use crate::durable::kept::Kept;
+use crate::durable::processes::Processes;
+use crate::messaging::clean_stops::CleanStops;
+use crate::messaging::event_types::EventTypes;
+use crate::messaging::known_members::MembersFile;
+use crate::messaging::later::LaterMessages;
+use crate::messaging::publishing::Elsewhere;
+use crate::messaging::spans::Spans;
+use crate::messaging::storage::Feeds;
+use crate::messaging::witness::Witness;
 
 /// A running node. Cheap to clone. It runs until [`shutdown`](Self::shutdown) or [`leave`](Self::leave), even when
 /// every handle has been dropped.

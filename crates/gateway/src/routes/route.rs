@@ -33,7 +33,7 @@ use serde_json::{Map, Value, json};
 
 use super::schema;
 use crate::api::Api;
-use crate::client::Client;
+use crate::http::client::Client;
 
 pub(super) const JSON: &str = "application/json";
 

@@ -9,8 +9,8 @@ use serde::de::{Error as _, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 
 use super::*;
-use crate::job_answer::AnswerFields;
-use crate::message_line::{MessageFields, MessageLine};
+use crate::durable::job_answer::AnswerFields;
+use crate::messaging::message_line::{MessageFields, MessageLine};
 
 fn operations() -> Vec<(String, Value)> {
     let document = openapi_document();

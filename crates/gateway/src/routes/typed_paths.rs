@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::route::JSON;
 use super::schema;
-use crate::broadcast::arguments_of;
+use crate::monitoring::broadcast::arguments_of;
 
 const MESSAGES: &str = "/v1/messages/{instance}/{tag}";
 const HELPERS: &str = "/v1/broadcast/{helper}";

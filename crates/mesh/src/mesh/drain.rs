@@ -8,9 +8,9 @@ use futures_core::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::Mesh;
-use crate::close::{Close, FOR_GOOD};
-use crate::links::Command;
-use crate::zones;
+use crate::linking::close::{Close, FOR_GOOD};
+use crate::linking::links::Command;
+use crate::members::zones;
 
 /// Interval at which a draining node checks whether its peers have everything.
 const DRAIN_POLL: Duration = Duration::from_millis(10);

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use super::Mesh;
 use crate::records::agreement::{Agreement, Part, Parts, SharedRecords, Statement, TICK};
-use crate::subscription::{ReplayFrom, Subscription, subscribe};
+use crate::subscribing::subscription::{ReplayFrom, Subscription, subscribe};
 
 /// Every link has its lane: in an idle mesh, no other is opened.
 const INSTANCE: Instance = Instance::System;

@@ -12,9 +12,9 @@ use quinn::Connection;
 use tokio::time::Instant;
 
 use super::Shared;
-use crate::close::Close;
-use crate::identity::certified_node;
-use crate::links::Link;
+use crate::linking::close::Close;
+use crate::linking::links::Link;
+use crate::network::identity::certified_node;
 
 /// Time that an older epoch has to show that it is running before a newer one replaces it.
 const OLDER_EPOCH_ANSWERS_WITHIN: Duration = Duration::from_millis(1500);

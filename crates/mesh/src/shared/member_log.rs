@@ -5,7 +5,7 @@ use std::time::Duration;
 use bellwether_message::NodeId;
 use bellwether_protocol::member::{Member, MemberState};
 
-use crate::log_budget::LogBudget;
+use crate::linking::log_budget::LogBudget;
 
 /// Number of lines about troubles with members, and the time for which they must suffice.
 const BUDGET: (u32, Duration) = (20, Duration::from_secs(30));

@@ -21,22 +21,22 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::{Inner, Node};
-use crate::clean_stops::CleanStops;
 use crate::directory_lock::DirectoryLock;
-use crate::epoch_file;
-use crate::event_types::EventTypes;
+use crate::durable::inventory::{Inventories, follow_inventories};
+use crate::durable::streams::HostOfStreams;
+use crate::durable::work;
 use crate::host::Host;
-use crate::known_members::MembersFile;
-use crate::later::LaterMessages;
-use crate::members::{Inventories, follow_inventories};
-use crate::publishing::Elsewhere;
-use crate::snapshot;
-use crate::spans::Spans;
-use crate::storage::{self, Feeds};
-use crate::stored_names;
-use crate::streams::HostOfStreams;
-use crate::witness::{self, Witness};
-use crate::work;
+use crate::messaging::clean_stops::CleanStops;
+use crate::messaging::epoch_file;
+use crate::messaging::event_types::EventTypes;
+use crate::messaging::known_members::MembersFile;
+use crate::messaging::later::LaterMessages;
+use crate::messaging::publishing::Elsewhere;
+use crate::messaging::spans::Spans;
+use crate::messaging::storage::{self, Feeds};
+use crate::messaging::stored_names;
+use crate::messaging::witness::{self, Witness};
+use crate::monitoring::snapshot;
 
 /// How often the broker is given the current time, by which it drops messages older than the backlog's age bound.
 const TICK: Duration = Duration::from_secs(1);
@@ -260,7 +260,7 @@ impl Node {
                 .spawn_forever("report problems", report_problems(node.clone()));
             node.supervisor()
                 .spawn_forever("report metrics of work", work::report_metrics(node.clone()));
-            storage::delete_when_captured(&node);
+            crate::durable::uncaptured::delete_when_captured(&node);
             node.answer_backup_contents();
             let publishing = snapshot::publish_on_request(node.clone());
             node.supervisor().spawn_forever("publish snapshots", publishing);
@@ -365,7 +365,7 @@ fn mesh_settings(config: &Config, ring: Arc<KeyRing>) -> MeshSettings {
 async fn report_problems(node: Node) {
     tokio::join!(
         work::report_problems(&node),
-        crate::streams::report_problems(&node),
-        crate::disk_alerts::report(&node)
+        crate::durable::streams::report_problems(&node),
+        crate::monitoring::disk_alerts::report(&node)
     );
 }

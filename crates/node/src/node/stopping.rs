@@ -14,10 +14,11 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
-use crate::epoch_file;
-use crate::members::{Item, Kept, KeptKind};
-use crate::storage::Uncaptured;
-use crate::work::{Loss, raise_work_lost};
+use crate::durable::inventory::Item;
+use crate::durable::kept::{Kept, KeptKind};
+use crate::durable::uncaptured::Uncaptured;
+use crate::durable::work::{Loss, raise_work_lost};
+use crate::messaging::epoch_file;
 
 /// Longest wait for peers to confirm when a node [leaves](Node::leave).
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);

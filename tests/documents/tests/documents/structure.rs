@@ -55,6 +55,10 @@ impl Source {
         &self.module[0]
     }
 
+    fn is_below(&self, module: &str) -> bool {
+        Path::new(&self.module.join("/")).starts_with(module)
+    }
+
     fn place(&self, index: usize) -> String {
         format!("{}.rs:{}", self.module.join("/"), index + 1)
     }
@@ -205,10 +209,13 @@ fn places_with(name: &str, module: &str, words: &[&str]) -> Vec<String> {
 fn the_plan_of_a_replay_is_pure_and_gets_its_facts_from_one_place() {
     let impure = places_with("protocol", "replay/plan", &["async ", "Mesh", "Broker", "::now("]);
     assert!(impure.is_empty(), "{impure:#?}");
-    assert_eq!(places_with("mesh", "subscription/replay", &[".store("]).len(), 1);
+    assert_eq!(
+        places_with("mesh", "subscribing/subscription/replay", &[".store("]).len(),
+        1
+    );
     let questions = [".members(", "absentees(", "Feature::", ".histories(", ".listings("];
-    let mut asking = places_with("mesh", "subscription/replay", &questions);
-    asking.extend(places_with("mesh", "subscription/search", &questions));
+    let mut asking = places_with("mesh", "subscribing/subscription/replay", &questions);
+    asking.extend(places_with("mesh", "subscribing/subscription/search", &questions));
     asking.retain(|place| !place.contains("/locate.rs"));
     assert!(asking.is_empty(), "ask `Locator` instead: {asking:#?}");
 }
@@ -216,8 +223,8 @@ fn the_plan_of_a_replay_is_pure_and_gets_its_facts_from_one_place() {
 #[test]
 fn types_of_subscriptions_have_few_methods() {
     let mut methods = BTreeMap::new();
-    for (name, folder) in [("mesh", "subscription"), ("protocol", "replay")] {
-        for source in sources(name).iter().filter(|source| source.folder() == folder) {
+    for (name, folder) in [("mesh", "subscribing/subscription"), ("protocol", "replay")] {
+        for source in sources(name).iter().filter(|source| source.is_below(folder)) {
             for (index, line) in source.lines.iter().enumerate() {
                 if let Some(of) = implemented(line) {
                     let functions = source.item(index).iter().filter_map(|line| declared(line, "fn"));

@@ -1,0 +1,8 @@
+//! Commands for streams, buckets, work groups and processes, and their backups.
+
+pub(crate) mod backup;
+pub(crate) mod groups;
+pub(crate) mod kv;
+pub(crate) mod processes;
+pub(crate) mod streams;
+pub(crate) mod work;

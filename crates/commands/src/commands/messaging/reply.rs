@@ -1,0 +1,230 @@
+//! `bellwether reply`: answers requests.
+
+use std::num::NonZeroUsize;
+use std::pin::pin;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use bellwether_client::{Client, Delivery, Message, ReplyError};
+use bellwether_message::{Instance, MAX_PAYLOAD_BYTES, Pattern};
+use bytes::Bytes;
+use clap::Args;
+use tokio::io::AsyncReadExt;
+use tokio::process::Child;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::arguments::values::in_queue;
+use crate::ask::NodeOptions;
+use crate::commands::messaging::message_command::{Guard, for_message, wait_with_input};
+use crate::commands::messaging::subscribe::notice::{gap_text, subscribed_text};
+use crate::duration;
+use crate::failure::{Failure, print_stderr, print_warnings};
+use crate::input::{self, Input};
+use crate::message_line;
+use crate::output::printable;
+use crate::runtime::block_on;
+
+/// Event tag of the replies.
+const EVENT: &str = "reply";
+const CANNOT_READ: &str = "cannot read the output of the command";
+
+/// Answer requests until Ctrl-C
+#[derive(Debug, Args)]
+pub(crate) struct Reply {
+    /// Instance to answer on, one of the ten that `bellwether instances` shows
+    instance: Instance,
+    /// Topic pattern of the requests to answer, as for `bellwether sub`
+    pattern: Pattern,
+    /// Reply to every request: text, `@FILE`, or `@-` for standard input
+    #[arg(required_unless_present_any = ["command", "echo"])]
+    payload: Option<Input>,
+    /// Reply with the output of this shell command, run once per request with the payload on standard input and
+    /// BELLWETHER_TOPIC, _INSTANCE, _EVENT, _ID, _REPLY_TO, _CORRELATION_ID, _CONTENT_TYPE, _ORIGINATING_NODE and
+    /// _REPORTING_NODE in its environment; if it fails, no reply is sent
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["payload", "echo"])]
+    command: Option<String>,
+    /// Reply with the payload of the request
+    #[arg(long, conflicts_with = "payload")]
+    echo: bool,
+    /// Join this queue group: each request goes to only one of the mesh's subscribers with this group and pattern
+    #[arg(long, value_name = "NAME")]
+    queue: Option<String>,
+    /// Requests to answer at once; further ones wait at the node
+    #[arg(long, value_name = "N", default_value = "8")]
+    jobs: NonZeroUsize,
+    /// Time limit for each run of the command; at the limit it is killed and no reply is sent
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
+    timeout: Duration,
+    /// Exit after this many messages
+    #[arg(long, value_name = "N")]
+    count: Option<u64>,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+enum ReplySource {
+    Payload(Bytes),
+    Echo,
+    /// The output of a command.
+    Command {
+        command: String,
+        /// Time limit, after which the command is killed.
+        time_limit: Duration,
+        guard: Guard,
+    },
+}
+
+impl Reply {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let pattern = in_queue(self.pattern.clone(), self.queue.as_deref())?;
+        let source = Arc::new(self.source()?);
+        block_on(async {
+            let client = self.node.connect().await?;
+            let mut requests = client.subscribe([(self.instance, pattern)]).open().await?;
+            let mut jobs = JoinSet::new();
+            let mut remaining = self.count;
+            while remaining != Some(0) {
+                // While all jobs are busy, further requests wait at the node.
+                if jobs.len() >= self.jobs.get() {
+                    jobs.join_next().await;
+                    continue;
+                }
+                let delivery = tokio::select! {
+                    biased;
+                    Some(_) = jobs.join_next() => continue,
+                    delivery = requests.next() => delivery,
+                };
+                match delivery {
+                    None => break,
+                    Some(Ok(Delivery::Message(request))) => {
+                        remaining = remaining.map(|remaining| remaining.saturating_sub(1));
+                        message_line::print(request.as_json(), self.node.format())?;
+                        let (client, source) = (client.clone(), Arc::clone(&source));
+                        jobs.spawn(async move { send_reply(&client, &source, request).await });
+                    }
+                    Some(Ok(other)) => print_status(&other),
+                    Some(Err(err)) => return Err(err.into()),
+                }
+            }
+            while jobs.join_next().await.is_some() {}
+            Ok(())
+        })
+    }
+
+    fn source(&self) -> Result<ReplySource, Failure> {
+        Ok(match (&self.payload, &self.command) {
+            (Some(payload), _) => ReplySource::Payload(payload.read()?),
+            (None, Some(command)) => ReplySource::Command {
+                command: command.clone(),
+                time_limit: self.timeout,
+                guard: Guard::start()?,
+            },
+            // clap requires one of the three.
+            (None, None) => ReplySource::Echo,
+        })
+    }
+}
+
+/// Reports the state of the subscription and gaps on stderr.
+fn print_status(delivery: &Delivery) {
+    match delivery {
+        Delivery::Subscribed(report) => {
+            print_stderr(format_args!("subscribed, {}", subscribed_text(report)));
+            print_warnings(report.warning.clone());
+        }
+        Delivery::Lost(loss) => print_stderr(format_args!("{loss}; trying until it is back")),
+        Delivery::Reconnected(again) => print_stderr(format_args!("the node is back: {}", again.how)),
+        Delivery::Gap(gap) => print_stderr(gap_text(gap)),
+        _ => {}
+    }
+}
+
+/// Answers a request, or reports on stderr why it could not.
+async fn send_reply(client: &Client, source: &ReplySource, request: Message) {
+    let (instance, draft) = match request.reply(EVENT) {
+        Ok(reply) => reply,
+        // Without `reply_to` it is not a request.
+        Err(ReplyError::NotWanted) => return,
+        Err(err) => return print_stderr(format_args!("cannot reply to {}: {err}", request.id)),
+    };
+    let payload = match source {
+        ReplySource::Payload(payload) => Ok(payload.clone()),
+        ReplySource::Echo => Ok(request.payload.clone()),
+        ReplySource::Command {
+            command,
+            time_limit,
+            guard,
+        } => run(guard, command, *time_limit, &request).await,
+    };
+    let payload = match payload {
+        Ok(payload) => payload,
+        Err(err) => {
+            return print_stderr(format_args!(
+                "no reply to {}: {}",
+                request.id,
+                printable(&format!("{err:#}"))
+            ));
+        }
+    };
+    let (content_type, payload) = match source {
+        ReplySource::Echo => (request.content_type.clone(), payload),
+        _ => input::typed_payload(payload, None),
+    };
+    if let Err(err) = client.publish(instance, &draft.payload(content_type, payload)).await {
+        print_stderr(format_args!("the reply to {} was not published: {err}", request.id));
+    }
+}
+
+/// Runs the command with the payload of the request on standard input, and returns its output.
+async fn run(guard: &Guard, command: &str, time_limit: Duration, request: &Message) -> anyhow::Result<Bytes> {
+    let mut running = guard.run(for_message(command, request).stdout(Stdio::piped()))?;
+    let ended = timeout(time_limit, communicate(&mut running.child, &request.payload)).await;
+    ended.map_err(|_| anyhow::anyhow!("the command did not end within {} s", time_limit.as_secs_f64()))?
+}
+
+/// Returns the output of the command once it has ended. A process that it has left behind may still have the pipes.
+async fn communicate(child: &mut Child, input: &[u8]) -> anyhow::Result<Bytes> {
+    let mut stdout = child.stdout.take().context("the command has no output")?;
+    let mut waiting = pin!(wait_with_input(child, input));
+    let (mut output, mut is_read) = (Vec::new(), false);
+    let check = |output: &[u8]| {
+        anyhow::ensure!(
+            output.len() <= MAX_PAYLOAD_BYTES,
+            "the output of the command has more than {MAX_PAYLOAD_BYTES} bytes"
+        );
+        Ok(())
+    };
+    let status = loop {
+        tokio::select! {
+            status = &mut waiting => break status?,
+            read = stdout.read_buf(&mut output), if !is_read => is_read = read.context(CANNOT_READ)? == 0,
+        }
+        check(&output)?;
+    };
+    anyhow::ensure!(status.success(), "the command failed: {status}");
+    // All that the command has written is in the pipe by now.
+    let rest = rustix::io::ioctl_fionread(&stdout).context(CANNOT_READ)?;
+    stdout.take(rest).read_to_end(&mut output).await.context(CANNOT_READ)?;
+    check(&output)?;
+    Ok(output.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::process::Command;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_is_answered_although_a_process_that_it_has_started_keeps_its_output() {
+        // `cat` ends with the test, which holds its input.
+        let (kept_open, _writer) = std::io::pipe().unwrap();
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "exec 3<&0; cat <&3 & head -c 200000 /dev/zero"]);
+        let mut child = command.stdin(kept_open).stdout(Stdio::piped()).spawn().unwrap();
+        assert_eq!(communicate(&mut child, b"").await.unwrap().len(), 200_000);
+    }
+}

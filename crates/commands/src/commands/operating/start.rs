@@ -1,0 +1,417 @@
+//! `bellwether start`: runs a node and its listeners for clients until it is asked to stop.
+
+mod certificate_watch;
+mod checks;
+mod files;
+mod listeners;
+mod listeners_thread;
+mod live_settings;
+mod names;
+mod refusals;
+mod reload;
+mod revoked_file;
+mod shipper_watch;
+mod stopping;
+mod team;
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use bellwether::config::{Origin, host_name};
+use bellwether::status::{MemberState, Readiness};
+use bellwether::{Config, Epoch, Node, StartError};
+use bellwether_gateway::{Control, ControlRequest, Stop};
+use bellwether_outside::Endpoints;
+use bellwether_store::{OsDisk, layout};
+use clap::Args;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use self::certificate_watch::CertificateWatch;
+use self::checks::Checks;
+pub(crate) use self::files::{check_files, token_keys};
+use self::listeners::{Listeners, are_insecure};
+use self::listeners_thread::ListenersThread;
+use self::live_settings::LiveSettings;
+use self::names::Resolved;
+use self::reload::Reloader;
+use self::stopping::Stopping;
+use crate::commands::operating::store::MISPLACED;
+use crate::failure::Failure;
+use crate::logging;
+use crate::runtime::{self, StopSignals, raise_file_limit};
+use crate::settings::Settings;
+use crate::stderr;
+use crate::systemd::Systemd;
+use crate::traces::Traces;
+
+/// Longest time until the service manager is notified that the node is ready, if it has found no other node.
+/// Missing seeds do not mean that the start failed, and clients on this host are served from the beginning.
+const READY_WITHIN: Duration = Duration::from_secs(5);
+/// Interval at which a starting node checks whether it is ready, and at which it asks the service manager for more time.
+const READINESS_EVERY: Duration = Duration::from_millis(20);
+const EXTEND_START_EVERY: Duration = Duration::from_secs(2);
+/// Longest time for which the port of a refused node may stay in use: its connections with distant peers take some
+/// round trips to end.
+const PORT_FREE_WITHIN: Duration = Duration::from_secs(5);
+/// Interval between attempts to use the port again.
+const PORT_RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Name for clients as the origin of a request in log lines.
+const CLIENT: &str = "a client";
+/// Interval between checks whether the certificate or a token expires soon.
+const EXPIRIES_EVERY: Duration = Duration::from_secs(5);
+/// Interval at which freed memory is returned to the system.
+const GIVE_BACK_EVERY: Duration = Duration::from_secs(10);
+/// Status text of a node that has joined its mesh.
+const SERVING: &str = "serving";
+/// Status text of a node that was asked to stop, and exits with 1 because of a copy. The unit in `deploy/systemd` knows this
+/// text, and does not restart the node.
+const CUT_SHORT: &str = "stopped before a copy was complete";
+
+/// Run a node until SIGTERM or Ctrl-C
+#[derive(Debug, Args)]
+pub(crate) struct Start {
+    #[command(flatten)]
+    settings: Settings,
+}
+
+impl Start {
+    /// Runs the node on this thread and its listeners on another, so that busy clients never delay gossip.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        bellwether_heap::fix_limits();
+        stderr::write_in_background()?;
+        let Some(Resolved { config, signals }) = names::resolve(&self.settings)? else {
+            return Ok(());
+        };
+        logging::set_filter(config.log.as_deref());
+        let host = host_name();
+        if config.origin("name") == Origin::Program && config.name != host {
+            tracing::info!(node = %config.name, %host, "the host has a new name: the node goes on under that of its data; set `name` to change it");
+        }
+        raise_file_limit();
+        // Bind the listeners first, so that a node that cannot serve clients never appears in the mesh.
+        let bound = Bound::new(&config, Systemd::from_environment())?;
+        let traces = Traces::start(&config);
+        let outcome = runtime::block_on(async {
+            let signals = signals.map_or_else(StopSignals::new, Ok)?;
+            run_node(self.settings, config, bound, signals, &traces).await
+        });
+        traces.stop();
+        outcome
+    }
+}
+
+/// The listeners and controls of a node, before it starts.
+struct Bound {
+    listeners: Listeners,
+    live_settings: LiveSettings,
+    endpoint_settings: bellwether_outside::Settings,
+    requests: mpsc::Receiver<ControlRequest>,
+    stopping: Stopping,
+}
+
+impl Bound {
+    fn new(config: &Config, systemd: Systemd) -> Result<Self, Failure> {
+        let (control, requests, stage) = Control::new();
+        let (listeners, live_settings) = Listeners::bind(config, control).context("cannot serve clients")?;
+        Ok(Self {
+            listeners,
+            live_settings,
+            endpoint_settings: bellwether_outside::Settings::read(config).context("cannot use the endpoints")?,
+            requests,
+            stopping: Stopping { stage, systemd },
+        })
+    }
+}
+
+/// Runs the node until it is asked to stop. If peers refuse it because they know a newer epoch, starts it again with an
+/// epoch above that. This happens if the clock was ahead at an earlier start; the node could otherwise not join until
+/// its clock has caught up.
+async fn run_node(
+    settings: Settings,
+    mut config: Config,
+    mut bound: Bound,
+    mut signals: StopSignals,
+    traces: &Traces,
+) -> Result<(), Failure> {
+    // While this exists, SIGHUP does not kill the process.
+    let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
+    let systemd = bound.stopping.systemd.clone();
+    // On the node's runtime, since that is the one whose stalls the watchdog should detect.
+    tokio::spawn(systemd.clone().keep_alive());
+    tokio::spawn(give_memory_back());
+    let mut started = match traces.is_on() {
+        true => Node::start(config.clone()).await,
+        false => Node::start_without_spans(config.clone()).await,
+    };
+    loop {
+        let node = started.context("cannot start the node")?;
+        let refused = run_epoch(&settings, config, node, bound, &mut signals, &mut hangups).await?;
+        let Some(refused) = refused else { return Ok(()) };
+        tracing::warn!(
+            newer = %refused.newer,
+            "peers know a newer epoch of this node, so its clock was ahead at an earlier start; starting again above it"
+        );
+        config = refused.config;
+        bound = Bound::new(&config, systemd.clone())?;
+        started = start_above(&config, refused.newer, &refused.node).await;
+    }
+}
+
+/// A node shares its host with the programs that the host is there for, so it keeps no memory after a burst.
+async fn give_memory_back() {
+    loop {
+        sleep(GIVE_BACK_EVERY).await;
+        // Fails only while the runtime ends.
+        let _ = tokio::task::spawn_blocking(bellwether_heap::give_back).await;
+    }
+}
+
+/// Starts the node above `newer`, as soon as the port of the refused one is free.
+async fn start_above(config: &Config, newer: Epoch, refused: &Node) -> Result<Node, StartError> {
+    let deadline = Instant::now() + PORT_FREE_WITHIN;
+    loop {
+        match Node::start_above(config.clone(), newer, refused).await {
+            Err(StartError::Mesh(err)) if Instant::now() < deadline => {
+                tracing::debug!(%err, "cannot start again yet; will retry");
+                sleep(PORT_RETRY_INTERVAL).await;
+            }
+            started => return started,
+        }
+    }
+}
+
+/// A node that peers have refused before it was part of a mesh.
+struct Refused {
+    /// The newer epoch that they know.
+    newer: Epoch,
+    /// The configuration in force.
+    config: Config,
+    /// The node, which has stopped.
+    node: Node,
+}
+
+/// Why the node stops.
+enum StopReason {
+    /// A signal or a client asked for it: which one, and how to stop.
+    Requested(&'static str, Stop),
+    NodeFailed(String),
+    ListenersFailed(String),
+}
+
+/// Runs the node until it is asked to stop, or is refused.
+async fn run_epoch(
+    settings: &Settings,
+    config: Config,
+    node: Node,
+    bound: Bound,
+    signals: &mut StopSignals,
+    hangups: &mut Signal,
+) -> Result<Option<Refused>, Failure> {
+    let Bound {
+        listeners,
+        live_settings,
+        endpoint_settings,
+        mut requests,
+        stopping,
+    } = bound;
+    let systemd = stopping.systemd.clone();
+    let team_url = config.team_url.clone();
+    log_addresses(&node, &listeners, &config);
+    if are_insecure(&config) {
+        tracing::warn!("`insecure_doors` is set: clients on other hosts are served without TLS or an `[access]` table");
+    }
+    log_warnings(&config);
+    let data_dir = config.data_directory();
+    tokio::task::spawn_blocking(move || log_misplaced(&data_dir));
+    let endpoints = Endpoints::start(&node, endpoint_settings);
+    // Before clients are served, which may not report in the name of a check.
+    let checks = Checks::start(&node, &config.checks);
+    let access = listeners.access.clone();
+    let mut listeners = match listeners.is_empty() {
+        true => None,
+        false => Some(ListenersThread::spawn(listeners, node.clone(), endpoints.clone())?),
+    };
+    let mut reloader = Reloader {
+        settings: settings.clone(),
+        checks,
+        current: config,
+        node: node.clone(),
+        endpoints: endpoints.clone(),
+        live_settings,
+        certificate: CertificateWatch::new(),
+        systemd: systemd.clone(),
+    };
+    let stop_reason = tokio::select! {
+        signal = signals.next() => StopReason::Requested(signal, Stop::Drain),
+        mode = process_requests(&mut requests, hangups, &mut reloader) => StopReason::Requested(CLIENT, mode),
+        () = node.stop_requested() => StopReason::Requested(CLIENT, Stop::Drain),
+        reason = node.failed() => StopReason::NodeFailed(reason),
+        reason = ListenersThread::failed(listeners.as_mut()) => StopReason::ListenersFailed(reason),
+        never = refusals::watch(&access, &node) => match never {},
+        never = shipper_watch::watch(&node) => match never {},
+        never = team::announce(&node, team_url) => match never {},
+        never = notify_ready(&node, &systemd) => match never {},
+    };
+    // Clients that still wait for the answer to a request learn that the node is stopping.
+    drop(requests);
+    reloader.checks.stop();
+    let (mode, signals_to_abort, outcome) = match stop_reason {
+        StopReason::Requested(by, mode) => {
+            match mode {
+                Stop::Drain => tracing::info!(by, "stopping; a second signal ends at once"),
+                Stop::Leave => tracing::info!(by, "leaving at once"),
+            }
+            // If a client has asked for the drain, the first signal only asks for the same, and the second one ends the
+            // process.
+            let signals_to_abort = if by == CLIENT && mode == Stop::Drain { 2 } else { 1 };
+            (mode, signals_to_abort, Ok(None))
+        }
+        StopReason::NodeFailed(reason) => {
+            let Some(newer) = node.newer_epoch() else {
+                return Err(anyhow!(reason).context("the node has failed").into());
+            };
+            let config = reloader.current;
+            endpoints.stop().await;
+            // Both must be gone before their addresses can be used again.
+            node.leave().await;
+            if let Some(listeners) = listeners {
+                listeners.stop().await;
+            }
+            return Ok(Some(Refused { newer, config, node }));
+        }
+        StopReason::ListenersFailed(reason) => {
+            tracing::error!(reason, "clients can no longer be served; stopping");
+            let failure = anyhow!(reason).context("clients can no longer be served");
+            // Messages that the node has accepted from clients are still delivered.
+            (Stop::Drain, 2, Err(failure.into()))
+        }
+    };
+    let stopped = stop(
+        stopping.stop(&node, &endpoints, listeners, mode),
+        signals,
+        signals_to_abort,
+    )
+    .await;
+    if outcome.is_ok() && !node.copies_cut_short().is_empty() {
+        systemd.status(CUT_SHORT);
+    }
+    stopped?;
+    outcome
+}
+
+/// Waits until the node has stopped, or until `signals_to_abort` signals have arrived.
+async fn stop(
+    stopping: impl Future<Output = Result<(), Failure>>,
+    signals: &mut StopSignals,
+    signals_to_abort: usize,
+) -> Result<(), Failure> {
+    let repeated_signals = async {
+        for _ in 1..signals_to_abort {
+            let by = signals.next().await;
+            tracing::info!(by, "stopping already; a second signal ends at once");
+        }
+        signals.next().await
+    };
+    tokio::select! {
+        stopped = stopping => stopped,
+        signal = repeated_signals => Err(Failure::new(format!("ended at once by {signal}; messages may be lost"))),
+    }
+}
+
+/// Carries out the requests of clients and of SIGHUP, one after the other, until one of them stops the node. In
+/// between, uses certificates that were replaced on disk.
+async fn process_requests(
+    requests: &mut mpsc::Receiver<ControlRequest>,
+    hangups: &mut Signal,
+    reloader: &mut Reloader,
+) -> Stop {
+    let mut expiries = reloader.node.interval(EXPIRIES_EVERY);
+    loop {
+        tokio::select! {
+            // Without an HTTP listener there are no requests, and this branch is disabled.
+            Some(request) = requests.recv() => match request {
+                ControlRequest::Stop(mode) => return mode,
+                ControlRequest::Reload { by, reply } => {
+                    let reloaded = reloader.reload(&by).await;
+                    // The client may have disconnected.
+                    let _ = reply.send(reloaded);
+                }
+                ControlRequest::RunChecks { names, reply } => reloader.checks.run_once(&names, reply),
+                // Requests that a later version of the gateway may add.
+                _ => {}
+            },
+            Some(()) = hangups.recv() => drop(reloader.reload("SIGHUP").await),
+            () = reloader.certificate_replaced() => reloader.renew_certificate().await,
+            _ = expiries.tick() => {
+                reloader.check_expiries();
+                reloader.end_former_alerts();
+            }
+        }
+    }
+}
+
+/// Notifies the service manager when the node is ready, so that a restart of the next host waits for that. A node that finds
+/// no other says so earlier, and again when it has joined. Never returns.
+async fn notify_ready(node: &Node, systemd: &Systemd) -> Infallible {
+    if !systemd.is_listening() {
+        return std::future::pending().await;
+    }
+    let (began, mut has_notified) = (Instant::now(), false);
+    let mut extended_at = began;
+    while let Readiness {
+        ready: false,
+        waiting_for,
+    } = node.readiness()
+    {
+        let is_alone = || !node.members().iter().any(|member| member.state == MemberState::Alive);
+        if has_notified {
+            sleep(EXTEND_START_EVERY).await;
+        } else if began.elapsed() >= READY_WITHIN && (is_alone() || node.address_problem().is_some()) {
+            systemd.ready("serving clients; still looking for other nodes").await;
+            has_notified = true;
+        } else if extended_at.elapsed() >= EXTEND_START_EVERY && !is_alone() {
+            systemd.starting(&format!("waiting for {waiting_for}"));
+            extended_at = Instant::now();
+        }
+        sleep(READINESS_EVERY).await;
+    }
+    match has_notified {
+        true => systemd.status(SERVING),
+        false => systemd.ready(SERVING).await,
+    }
+    std::future::pending().await
+}
+
+/// Logs the settings that are valid but may be a mistake.
+fn log_warnings(config: &Config) {
+    for warning in config.warnings() {
+        tracing::warn!(warning, "a setting may be a mistake");
+    }
+}
+
+/// Logs the messages in the data directory that the node does not read.
+fn log_misplaced(data_dir: &Path) {
+    for path in layout::misplaced(&OsDisk, data_dir) {
+        tracing::warn!(path = %path.display(), "{MISPLACED}");
+    }
+}
+
+fn log_addresses(node: &Node, listeners: &Listeners, config: &Config) {
+    let off = || "off".to_owned();
+    tracing::info!(
+            node = %node.id(),
+            epoch = %node.epoch(),
+            version = node.version(),
+            mesh = node.listen_addr().map_or_else(off, |address| address.to_string()),
+            http = listeners.http().unwrap_or_else(off),
+            nats = listeners.nats().unwrap_or_else(off),
+            socket = listeners.socket().unwrap_or_else(off),
+    team_url = config.team_url.as_ref().map(ToString::to_string),
+            "started"
+        );
+}

@@ -1,0 +1,76 @@
+//! The jobs in the stream of `GET /v1/work/{group}`.
+//!
+//! A client that reads slowly takes jobs slowly, and others get the rest. When the stream is dropped, its worker is
+//! too, and hands back unanswered jobs.
+
+use std::task::{Context, Poll};
+
+use bellwether_access::Caller;
+use bellwether_delivery::{ClientWorker, JobJson, Refusal};
+use serde::Serialize;
+
+use crate::http::stream::{Items, Output};
+
+/// Maximum number of jobs in a chunk.
+const CHUNK_JOBS: usize = 64;
+/// A chunk gets no further job once the payloads in it have this size.
+const CHUNK_PAYLOAD_BYTES: usize = 16 * 1024;
+/// Space that is reserved for a job in addition to its payload. Most need no more.
+const JOB_BYTES: usize = 640;
+
+/// The jobs for one client. They end when the group is deleted, the node stops, or the client loses its access: the
+/// last item is the reason.
+pub(crate) struct Jobs {
+    pub(crate) worker: ClientWorker,
+    pub(crate) capacity: u32,
+}
+
+/// The first item, `{"started":{…}}`.
+#[derive(Serialize)]
+struct Started<'a> {
+    started: Details<'a>,
+}
+
+#[derive(Serialize)]
+struct Details<'a> {
+    group: &'a str,
+    capacity: u32,
+    ack_wait_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'a str>,
+}
+
+impl Items for Jobs {
+    const TURN_ITEMS: usize = 256;
+
+    fn begin(&mut self, out: &mut Output) {
+        let started = Details {
+            group: self.worker.group().as_str(),
+            capacity: self.capacity,
+            ack_wait_ms: self.worker.ack_wait_ms(),
+            warning: self.worker.warning(),
+        };
+        out.format.item("started", &Started { started }, &mut out.chunk);
+    }
+
+    fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
+        let max = out.turn.left().min(CHUNK_JOBS);
+        let jobs = match self.worker.poll_jobs(context, max, CHUNK_PAYLOAD_BYTES) {
+            Poll::Pending => return,
+            Poll::Ready(Ok(jobs)) => jobs,
+            Poll::Ready(Err(refusal)) => return out.refuse(&refusal),
+        };
+        let bytes = jobs.iter().map(|job| job.envelope().payload().len() + JOB_BYTES);
+        out.chunk.reserve(bytes.sum());
+        for job in jobs {
+            out.turn.count(job.envelope().payload().len());
+            let json = JobJson(&job);
+            out.format.event("job", None, &mut out.chunk, |chunk| json.write(chunk));
+            job.into_id();
+        }
+    }
+
+    fn check_access(&self, caller: &Caller) -> Result<(), Refusal> {
+        self.worker.check_access(caller)
+    }
+}

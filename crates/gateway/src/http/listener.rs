@@ -1,0 +1,204 @@
+//! Listeners for clients: TCP, with or without TLS, and Unix sockets.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bellwether_delivery::Transport;
+use rustls::ServerConfig;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+
+use crate::http::socket_file::SocketFile;
+
+/// Time for a client to complete the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection without traffic for this long is checked, and again in this interval.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+/// A client whose host does not answer for this long is gone. One that reads nothing of the output counts as gone, too,
+/// since the kernel does not distinguish them.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const GONE_AFTER: Duration = Duration::from_secs(120);
+/// Unsent bytes that the kernel may buffer per connection. Anything beyond waits in the process.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const UNSENT_BYTES: u32 = 128 * 1024;
+
+/// The settings of a TLS listener. Each new connection uses the current ones.
+pub(crate) type Tls = watch::Receiver<Arc<ServerConfig>>;
+
+/// A bound listener, not yet registered with the runtime.
+#[derive(Debug)]
+pub(crate) enum BoundListener {
+    Tcp {
+        listener: std::net::TcpListener,
+        local_addr: SocketAddr,
+        tls: Option<Tls>,
+    },
+    Unix {
+        listener: std::os::unix::net::UnixListener,
+        file: SocketFile,
+    },
+}
+
+/// The bound listener for people on other hosts. It always has TLS, and serves only the holders of tokens.
+#[derive(Debug)]
+pub struct TeamListener {
+    /// The socket.
+    pub listener: std::net::TcpListener,
+    /// The name in its URL, which it accepts in the `Host` header.
+    pub host: Arc<str>,
+    /// Each new connection uses the current value.
+    pub tls: watch::Receiver<Arc<ServerConfig>>,
+}
+
+/// A listener that accepts clients.
+pub(crate) enum Listener {
+    Tcp(TcpListener, Option<Tls>),
+    Team(TcpListener, Tls),
+    /// The socket file is removed together with its listener.
+    Unix(
+        UnixListener,
+        #[expect(dead_code, reason = "removes the socket when dropped")] SocketFile,
+    ),
+}
+
+/// An accepted connection, before the TLS handshake if there is one.
+pub(crate) enum AcceptedConnection {
+    Tcp(TcpStream, SocketAddr, Option<TlsAcceptor>),
+    Team(TcpStream, SocketAddr, TlsAcceptor),
+    Unix(UnixStream),
+}
+
+impl BoundListener {
+    /// Binds a TCP address.
+    pub(crate) fn tcp(addr: SocketAddr, tls: Option<Tls>) -> io::Result<Self> {
+        let listener = std::net::TcpListener::bind(addr)?;
+        listener.set_nonblocking(true)?;
+        let local_addr = listener.local_addr()?;
+        Ok(Self::Tcp {
+            listener,
+            local_addr,
+            tls,
+        })
+    }
+
+    /// Registers the listener with the runtime.
+    pub(crate) fn listen(self) -> io::Result<Listener> {
+        Ok(match self {
+            Self::Tcp { listener, tls, .. } => Listener::Tcp(TcpListener::from_std(listener)?, tls),
+            Self::Unix { listener, file } => Listener::Unix(UnixListener::from_std(listener)?, file),
+        })
+    }
+}
+
+impl TeamListener {
+    /// Registers the listener with the runtime.
+    pub(crate) fn listen(self) -> io::Result<Listener> {
+        self.listener.set_nonblocking(true)?;
+        Ok(Listener::Team(TcpListener::from_std(self.listener)?, self.tls))
+    }
+}
+
+impl Listener {
+    pub(crate) fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<AcceptedConnection>> {
+        match self {
+            Self::Tcp(listener, tls) => listener.poll_accept(context).map_ok(|(stream, addr)| {
+                let tls = tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
+                AcceptedConnection::Tcp(stream, addr, tls)
+            }),
+            Self::Team(listener, tls) => listener
+                .poll_accept(context)
+                .map_ok(|(stream, addr)| AcceptedConnection::Team(stream, addr, tls.borrow().clone().into())),
+            Self::Unix(listener, _) => listener
+                .poll_accept(context)
+                .map_ok(|(stream, _)| AcceptedConnection::Unix(stream)),
+        }
+    }
+}
+
+impl AcceptedConnection {
+    /// Completes the TLS handshake if required, and returns the stream and how the client is connected.
+    pub(crate) async fn open(self) -> io::Result<(Box<dyn Stream>, Transport)> {
+        match self {
+            Self::Tcp(stream, _, None) => {
+                prepare(&stream);
+                Ok((Box::new(stream), Transport::Tcp))
+            }
+            Self::Tcp(stream, _, Some(tls)) => Ok((secure(stream, tls).await?, Transport::Tls)),
+            Self::Team(stream, _, tls) => Ok((secure(stream, tls).await?, Transport::Team)),
+            Self::Unix(stream) => {
+                let credentials = stream.peer_cred()?;
+                let (uid, gid) = (credentials.uid(), credentials.gid());
+                Ok((Box::new(stream), Transport::Unix { uid, gid }))
+            }
+        }
+    }
+
+    /// The client's address or user id, for the log.
+    pub(crate) fn origin(&self) -> String {
+        match self {
+            Self::Tcp(_, addr, _) | Self::Team(_, addr, _) => addr.to_string(),
+            Self::Unix(stream) => match stream.peer_cred() {
+                Ok(credentials) => format!("uid {}", credentials.uid()),
+                Err(_) => "unix".to_owned(),
+            },
+        }
+    }
+}
+
+async fn secure(stream: TcpStream, tls: TlsAcceptor) -> io::Result<Box<dyn Stream>> {
+    prepare(&stream);
+    Ok(Box::new(
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??,
+    ))
+}
+
+/// Sets the socket options of an accepted connection.
+///
+/// `TCP_NODELAY`: answers and deliveries are small and must not wait for the acknowledgement of the previous one.
+/// `TCP_NOTSENT_LOWAT`: deliveries that a client does not read should wait in its subscriptions, not in the kernel.
+/// There, megabytes would pile up unseen, and a slow reader would look for seconds like one that has stopped. Keepalive
+/// and `TCP_USER_TIMEOUT`: a host that vanishes closes nothing. Without these options, its subscriptions would stay for
+/// a quarter of an hour, and subscriptions without messages forever.
+fn prepare(stream: &TcpStream) {
+    let socket = SockRef::from(stream);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+    let prepared = stream
+        .set_nodelay(true)
+        .and_then(|()| socket.set_tcp_keepalive(&keepalive));
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    let prepared = prepared
+        .and_then(|()| socket.set_tcp_notsent_lowat(UNSENT_BYTES))
+        .and_then(|()| socket.set_tcp_user_timeout(Some(GONE_AFTER)));
+    if let Err(err) = prepared {
+        tracing::debug!(%err, "cannot set the options of a client socket");
+    }
+}
+
+/// A client connection of any kind.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_kernel_notices_that_the_host_of_a_client_is_gone() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap());
+        let (_client, accepted) = tokio::join!(client, listener.accept());
+        let (stream, addr) = accepted.unwrap();
+        let socket = SockRef::from(&stream).try_clone().unwrap();
+        let _open = AcceptedConnection::Tcp(stream, addr, None).open().await.unwrap();
+        assert!(socket.keepalive().unwrap());
+        assert_eq!(socket.tcp_keepalive_time().unwrap(), KEEPALIVE);
+        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(GONE_AFTER));
+    }
+}

@@ -1,0 +1,266 @@
+//! `POST /v1/publish` with lines of JSON: many messages in one request, each answered by a line. The manual
+//! (`reference/http.md`) describes the lines.
+//!
+//! Memory holds only the current line, the messages that wait for confirmations, and the answers that the client has
+//! not [read](unread) yet, so a body may have any length. An idle client may stay as long as its connection.
+
+mod unread;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
+use axum::http::HeaderMap;
+use axum::response::Response;
+use bellwether_access::Caller;
+use bellwether_delivery::{Outcome, PendingPublishes, Publication, PublishOptions, PublishReceipt, Reason, Refusal};
+use bellwether_text::{Line, Lines};
+use bytes::Bytes;
+use serde::Serialize;
+use tokio::time::{Sleep, sleep};
+
+use self::unread::UnreadAnswers;
+use crate::api::Api;
+use crate::http::body::{Share, refusal_of_body};
+use crate::http::client::Client;
+use crate::http::stream::{self, ItemStream, Items, Output};
+use crate::http::stream_format::StreamFormat;
+use crate::messaging::message_line::MessageLine;
+use crate::messaging::shared_headers::SharedHeaders;
+
+/// Answers are sent in chunks of at least this size, or as soon as nothing more is ready.
+const CHUNK_BYTES: usize = 16 * 1024;
+/// Clients send bodies of up to this size whether the node reads them or not: the kernel has buffers for them.
+const ALWAYS_SENT_BYTES: u64 = 32 * 1024;
+/// Maximum length of `ref`.
+const MAX_REF_BYTES: usize = 128;
+/// Header of a client whose lines wait at its rate limit. If it sent refused lines again, they would lose their order.
+const SLOW_DOWN: &str = "bellwether-slow-down";
+
+/// Starts a batch. Its answer is a stream that publishes while it is polled. `begin` is the part of the body that was
+/// read already, `body` the rest.
+pub(crate) fn publish(
+    api: Api,
+    client: &Client,
+    mut defaults: PublishOptions,
+    headers: &HeaderMap,
+    begin: &Bytes,
+    (body, share): (Body, Share),
+) -> Result<Response, Refusal> {
+    let mut lines = Lines::new(api.max_line_bytes());
+    lines.push(begin);
+    let slows_down = headers.get(SLOW_DOWN).is_some_and(|value| value == "true");
+    let headers = SharedHeaders::of(headers).with_key(defaults.assurance()?.key);
+    let is_always_sent = body.size_hint().upper().is_some_and(|bytes| bytes <= ALWAYS_SENT_BYTES);
+    defaults.idempotency_key = None;
+    let batch = Batch {
+        lines,
+        body: Some(body),
+        share,
+        unread_bytes: Arc::default(),
+        slows_down,
+        held_back: None,
+        defaults,
+        headers,
+        pending: PendingPublishes::default(),
+        tally: Tally::default(),
+        refusal: None,
+        api,
+    };
+    let format = StreamFormat::Ndjson;
+    if is_always_sent {
+        return Ok(stream::respond(batch, format, client));
+    }
+    let content_type = format.content_type();
+    let max_unread = client.session().limits().queued_bytes;
+    let answers = UnreadAnswers::of(ItemStream::new(batch, format, client), max_unread);
+    Ok(stream::respond_with(content_type, Body::from_stream(answers)))
+}
+
+struct Batch {
+    api: Api,
+    defaults: PublishOptions,
+    headers: SharedHeaders,
+    /// `None` once the body has ended.
+    body: Option<Body>,
+    share: Share,
+    /// Size of the answers that wait for the client.
+    unread_bytes: Arc<AtomicUsize>,
+    lines: Lines,
+    slows_down: bool,
+    /// The next message, while it waits for the client's rate.
+    held_back: Option<(Pin<Box<Sleep>>, Label, Publication)>,
+    pending: PendingPublishes<Label>,
+    tally: Tally,
+    /// Why the rest of the lines is not published.
+    refusal: Option<Refusal>,
+}
+
+/// How the client identifies a message.
+#[derive(Debug)]
+struct Label {
+    line: u64,
+    reference: Option<String>,
+}
+
+#[derive(Debug, Default, Clone, Copy, Serialize)]
+struct Tally {
+    published: u64,
+    failed: u64,
+}
+
+/// The answer line of a message.
+#[derive(Serialize)]
+struct AnswerLine<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<u64>,
+    #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
+    reference: Option<String>,
+    #[serde(flatten)]
+    receipt: Option<&'a PublishReceipt>,
+    #[serde(flatten)]
+    error: Option<&'a Refusal>,
+}
+
+#[derive(Serialize)]
+struct Done {
+    done: Tally,
+}
+
+impl Items for Batch {
+    const TURN_ITEMS: usize = 128;
+
+    /// Publishes available lines and writes finished answers.
+    fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
+        while out.chunk.len() < CHUNK_BYTES && !out.has_ended && !out.turn.is_over() {
+            if let Poll::Ready((label, outcome)) = self.pending.poll_first(context) {
+                self.answer(label, &outcome, out);
+                continue;
+            }
+            if self.pending.poll_capacity(context).is_pending() {
+                return;
+            }
+            if self
+                .held_back
+                .as_mut()
+                .is_some_and(|(wait, ..)| wait.as_mut().poll(context).is_pending())
+            {
+                return;
+            }
+            if let Some((_, label, publication)) = self.held_back.take() {
+                self.start(label, Ok(publication), out, context);
+                continue;
+            }
+            if let Some((number, line)) = self.lines.next_line() {
+                let is_blank = matches!(&line, Line::Whole(text) if text.trim_ascii().is_empty());
+                if !is_blank {
+                    self.publish_line(number, line, out, context);
+                }
+                continue;
+            }
+            self.update_share();
+            let Some(body) = &mut self.body else {
+                // Pending publishes wake this task.
+                if self.pending.is_empty() {
+                    match &self.refusal {
+                        None => out.format.item("done", &Done { done: self.tally }, &mut out.chunk),
+                        Some(refusal) => out.refuse(refusal),
+                    }
+                    out.has_ended = true;
+                }
+                return;
+            };
+            match Pin::new(body).poll_frame(context) {
+                Poll::Pending => return,
+                Poll::Ready(Some(Ok(frame))) => {
+                    if let Ok(data) = frame.into_data() {
+                        self.lines.push(&data);
+                    }
+                }
+                Poll::Ready(Some(Err(err))) => {
+                    out.refuse(&refusal_of_body(&err));
+                }
+                Poll::Ready(None) => {
+                    self.body = None;
+                    self.lines.end();
+                }
+            }
+        }
+    }
+
+    /// Each message is checked when it is published.
+    fn check_access(&self, _: &Caller) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+impl Batch {
+    fn publish_line(&mut self, number: u64, line: Line, out: &mut Output, context: &mut Context<'_>) {
+        let mut reference = None;
+        out.turn.count(match &line {
+            Line::Whole(text) => text.len(),
+            Line::TooLong { .. } => 0,
+        });
+        let publication = match line {
+            Line::TooLong { limit } => {
+                let words = format!("the line has more than {limit} bytes, which is this node's maximum");
+                Err(Refusal::new(Reason::TooLarge, words))
+            }
+            Line::Whole(text) => MessageLine::parse(&text).and_then(|mut line| {
+                reference = line.reference.take();
+                // An oversized `ref` is not repeated.
+                if let Some(long) = reference.take_if(|text| text.len() > MAX_REF_BYTES) {
+                    let words = format!("`ref` has {} bytes; at most {MAX_REF_BYTES} are allowed", long.len());
+                    return Err(Refusal::new(Reason::BadId, words));
+                }
+                let mut publication = line.into_publication(&self.defaults)?;
+                self.headers.apply_to(&mut publication, number);
+                Ok(publication)
+            }),
+        };
+        let label = Label {
+            line: number,
+            reference,
+        };
+        self.start(label, publication, out, context);
+    }
+
+    fn start(
+        &mut self,
+        label: Label,
+        publication: Result<Publication, Refusal>,
+        out: &Output,
+        context: &mut Context<'_>,
+    ) {
+        let (node, session) = (&self.api.node, out.watch.session());
+        let slowed = publication.as_ref().ok().filter(|_| self.slows_down);
+        let wait = slowed.map(|next| session.time_until(next.draft.payload.len(), node.uptime()));
+        match (publication, wait) {
+            (Ok(next), Some(wait)) if !wait.is_zero() => self.held_back = Some((Box::pin(sleep(wait)), label, next)),
+            (publication, _) => self.pending.start(context, label, publication, node, session),
+        }
+    }
+
+    fn update_share(&self) {
+        let unread = self.unread_bytes.load(Ordering::Relaxed);
+        self.share
+            .set(self.lines.buffered_bytes() + self.pending.bytes() + unread);
+    }
+
+    fn answer(&mut self, label: Label, outcome: &Outcome, out: &mut Output) {
+        let is_published = outcome.is_ok();
+        match is_published {
+            true => self.tally.published += 1,
+            false => self.tally.failed += 1,
+        }
+        let answer = AnswerLine {
+            line: (!is_published).then_some(label.line),
+            reference: label.reference,
+            receipt: outcome.as_ref().ok(),
+            error: outcome.as_ref().err(),
+        };
+        out.format.item("answer", &answer, &mut out.chunk);
+    }
+}

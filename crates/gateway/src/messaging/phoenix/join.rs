@@ -1,0 +1,90 @@
+//! The parameters of a join.
+
+use bellwether_delivery::{Beginning, BeginningError, Reason, Refusal};
+use bellwether_text::{with_causes, without_middle};
+use serde::Deserialize;
+
+use crate::messaging::phoenix::frame::Payload;
+
+/// The parameters of a join: an object with `since` and `from`, both optional. Other fields belong to the application
+/// and are ignored, and so are parameters that are not an object.
+///
+/// | parameter | the channel starts |
+/// | --- | --- |
+/// | `since`: a cursor or a message id | after the delivery with that cursor, or after that message |
+/// | `from`: `live`, `earliest`, `last:N`, `id:ID`, `time:RFC3339` | there |
+/// | none, or null | live |
+///
+/// `since` takes precedence over `from`: with `() => ({from: "last:10", since: cursor})` a client starts with ten
+/// messages and later resumes at its cursor.
+#[derive(Debug, Default, Deserialize)]
+struct Params {
+    #[serde(default)]
+    since: Option<String>,
+    #[serde(default)]
+    from: Option<String>,
+}
+
+/// Reads from a join's parameters where the channel starts.
+pub(crate) fn beginning(payload: Payload<'_>) -> Result<Beginning, Refusal> {
+    let Payload::Json(json) = payload else {
+        return Ok(Beginning::default());
+    };
+    if !json.starts_with('{') {
+        return Ok(Beginning::default());
+    }
+    let params: Params = serde_json::from_str(json).map_err(|err| {
+        let words = format!("the join parameters are invalid: {}", without_middle(err));
+        Refusal::new(Reason::BadQuery, words)
+    })?;
+    let (parameter, read) = match (params.since, params.from) {
+        (Some(since), _) => ("since", Beginning::after(&since)),
+        (None, Some(from)) => ("from", from.parse()),
+        (None, None) => return Ok(Beginning::default()),
+    };
+    read.map_err(|err| {
+        let reason = match err {
+            BeginningError::Token { .. } | BeginningError::MessageId { .. } => Reason::BadToken,
+            _ => Reason::BadQuery,
+        };
+        Refusal::new(reason, format!("`{parameter}` is wrong: {}", with_causes(err)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use bellwether::{Instance, ReplayFrom};
+
+    use super::*;
+
+    #[test]
+    fn since_takes_precedence_over_from_and_null_counts_as_missing() {
+        let of = |json| beginning(Payload::Json(json)).unwrap().for_instance(Instance::Alerts);
+        assert_eq!(of("{}"), ReplayFrom::Live);
+        assert_eq!(of("null"), ReplayFrom::Live);
+        assert_eq!(of("[1]"), ReplayFrom::Live);
+        assert_eq!(of(r#"{"since":null,"user_id":7}"#), ReplayFrom::Live);
+        assert_eq!(of(r#"{"from":"last:3"}"#), ReplayFrom::Last(3));
+        assert_eq!(of(r#"{"from":"earliest","since":null}"#), ReplayFrom::Earliest);
+        assert_eq!(
+            of(r#"{"from":"earliest","since":"AQ"}"#),
+            ReplayFrom::Resume(Vec::new())
+        );
+        assert!(matches!(of(r#"{"since":"alerts/a/7/9"}"#), ReplayFrom::After(_)));
+        assert_eq!(beginning(Payload::Bytes(b"x")).unwrap(), Beginning::default());
+    }
+
+    #[test]
+    fn an_invalid_start_is_refused_with_the_reason() {
+        for (json, reason, words) in [
+            (r#"{"since":7}"#, Reason::BadQuery, "join parameters are invalid"),
+            (r#"{"since":"?"}"#, Reason::BadToken, "`since` is wrong"),
+            (r#"{"since":"alerts/a/7"}"#, Reason::BadToken, "3 of the four parts"),
+            (r#"{"from":"first"}"#, Reason::BadQuery, "`first` is not a valid start"),
+        ] {
+            let refusal = beginning(Payload::Json(json)).unwrap_err();
+            assert_eq!(refusal.reason(), reason, "{json}");
+            assert!(refusal.words().contains(words), "{json}: {}", refusal.words());
+        }
+    }
+}

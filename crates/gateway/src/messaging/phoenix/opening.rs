@@ -1,0 +1,200 @@
+//! The routes that open channel sockets: `GET /socket/websocket?vsn=2.0.0`, or by [long polling](long_poll).
+
+use std::sync::Arc;
+
+use axum::extract::ws::WebSocketUpgrade;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::{FromRequestParts, Query, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use axum::{Extension, Router};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bellwether::Node;
+use bellwether_access::{Access, AuthenticateError};
+use bellwether_delivery::{Handover, Reason, Refusal, Transport, max_payload_bytes};
+use bellwether_text::excerpt;
+
+use crate::messaging::phoenix::long_poll::{self, PollSessions};
+use crate::messaging::phoenix::socket::{SocketSetup, serve};
+
+/// Allowance per frame on top of the payload, for topic, event, refs and message fields.
+const FRAME_OVERHEAD_BYTES: usize = 16 * 1024;
+/// Frames that exceed the limit by more than this are not even read to their end.
+const OVERSIZE_MARGIN_BYTES: usize = 64 * 1024;
+
+/// The only serializer version supported.
+const VSN: &str = "2.0.0";
+/// The sub-protocol selected if the client offers it.
+const SUB_PROTOCOL: &str = "phoenix";
+/// Prefix of a sub-protocol that carries the access token in base64url.
+const BEARER: &str = "base64url.bearer.phx.";
+
+/// Routes for clients whose socket is at `/socket`: `/socket/websocket`, and `/socket/longpoll`.
+///
+/// These routes authenticate their own requests, because a browser can send a token only in the query or as a
+/// sub-protocol. Do not put an authentication layer in front of them. A check of the `Origin` header, however, must be
+/// in front. The extensions of each request must hold its [`Transport`] and a [`Handover`], in which the socket
+/// continues; when the handover's stop token is cancelled, the socket is closed with 1012 (service restart).
+pub(crate) fn router<S: Clone + Send + Sync + 'static>(node: Node, access: Access) -> Router<S> {
+    let poll_sessions = PollSessions::default();
+    poll_sessions.answer_nodes(&node);
+    let opener = Opener {
+        node,
+        access,
+        poll_sessions,
+    };
+    Router::new()
+        .route("/socket/websocket", any(open))
+        .route("/socket/longpoll", get(long_poll::receive).post(long_poll::send))
+        .with_state(opener)
+}
+
+#[derive(Clone)]
+pub(crate) struct Opener {
+    pub(crate) node: Node,
+    access: Access,
+    pub(crate) poll_sessions: PollSessions,
+}
+
+impl Opener {
+    /// Largest frame accepted from a client.
+    pub(crate) fn max_frame_bytes(&self) -> usize {
+        max_payload_bytes(&self.node) + FRAME_OVERHEAD_BYTES
+    }
+
+    /// Authenticates the client of a new socket.
+    pub(crate) fn authenticate(
+        &self,
+        token: Option<&str>,
+        peer: Transport,
+        handover: &Handover,
+        headers: &HeaderMap,
+    ) -> Result<SocketSetup, Refusal> {
+        let session = peer.authenticate(&self.access, token)?.open_session()?;
+        handover.identify(&session, headers, "");
+        Ok(SocketSetup {
+            node: self.node.clone(),
+            session: Arc::new(session),
+            max_frame_bytes: self.max_frame_bytes(),
+            has_binary_frames: true,
+            stop: handover.stop().clone(),
+        })
+    }
+}
+
+/// The parameters in the query of a request.
+pub(crate) struct Params(Vec<(String, String)>);
+
+impl Params {
+    /// The first value of a parameter that is not empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.all(name).find(|value| !value.is_empty())
+    }
+
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        let found = self.0.iter().filter(move |(key, _)| key == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// Checks that the client uses the serializer that is supported.
+    pub(crate) fn check_version(&self) -> Result<(), Refusal> {
+        let words = match self.get("vsn") {
+            Some(VSN) => return Ok(()),
+            Some("1.0.0") => "serializer 1.0.0, whose frames are objects, is not supported".to_owned(),
+            Some(other) => format!("serializer `{}` is not supported", excerpt(other)),
+            None => "the query does not name a serializer version".to_owned(),
+        };
+        let words = format!("{words}; connect with vsn={VSN}");
+        Err(Refusal::new(Reason::BadQuery, words))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Params {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
+        match Query::from_request_parts(parts, state).await {
+            Ok(Query(params)) => Ok(Self(params)),
+            Err(err) => Err(Refusal::new(Reason::BadQuery, err.body_text()).into()),
+        }
+    }
+}
+
+async fn open(
+    State(opener): State<Opener>,
+    params: Params,
+    headers: HeaderMap,
+    Extension(handover): Extension<Handover>,
+    Extension(peer): Extension<Transport>,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Result<Response, HttpError> {
+    params.check_version()?;
+    let upgrade = upgrade.map_err(|err| {
+        let words = format!(
+            "this path accepts only WebSockets of Phoenix channels: {}",
+            err.body_text()
+        );
+        Refusal::new(Reason::NotAWebSocket, words)
+    })?;
+    let token = match bearer(&headers)? {
+        Some(token) => Some(token),
+        None => params.get("token").map(ToOwned::to_owned),
+    };
+    let setup = opener.authenticate(token.as_deref(), peer, &handover, &headers)?;
+    let max_read_bytes = setup.max_frame_bytes + OVERSIZE_MARGIN_BYTES;
+    Ok(handover.upgrade(upgrade, SUB_PROTOCOL, max_read_bytes, |socket| serve(socket, setup)))
+}
+
+/// The token sent as a sub-protocol or in the `Authorization` header. Never quoted in an answer.
+pub(crate) fn bearer(headers: &HeaderMap) -> Result<Option<String>, AuthenticateError> {
+    let offered = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
+    let mut offered = offered
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','));
+    if let Some(encoded) = offered.find_map(|protocol| protocol.trim().strip_prefix(BEARER)) {
+        // Some clients use the alphabet of plain base64, without padding.
+        let encoded = encoded.replace('+', "-").replace('/', "_");
+        let bytes = URL_SAFE_NO_PAD.decode(encoded.trim_end_matches('=')).ok();
+        let token = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+        return match token {
+            Some(token) => Ok(Some(token)),
+            None => Err(AuthenticateError::Invalid),
+        };
+    }
+    let header = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let token = header.and_then(|value| value.split_once(' '));
+    let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    Ok(token.map(|(_, token)| token.trim().to_owned()))
+}
+
+/// Why a socket was not opened, in the format of all HTTP errors.
+#[derive(Debug)]
+pub(crate) struct HttpError(pub(crate) Refusal);
+
+impl HttpError {
+    pub(crate) fn status(&self) -> StatusCode {
+        match self.0.reason() {
+            // As Phoenix answers it: clients then retry with growing delays.
+            Reason::Unauthenticated => StatusCode::FORBIDDEN,
+            reason => StatusCode::from_u16(reason.status()).unwrap_or_default(),
+        }
+    }
+}
+
+impl<E: Into<Refusal>> From<E> for HttpError {
+    fn from(err: E) -> Self {
+        Self(err.into())
+    }
+}
+
+impl IntoResponse for HttpError {
+    fn into_response(self) -> Response {
+        let status = self.status();
+        let mut body = serde_json::to_vec(&self.0).unwrap_or_default();
+        body.push(b'\n');
+        (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+    }
+}

@@ -1,0 +1,60 @@
+//! `GET /v1/socket`: publishing, subscribing and working over one WebSocket, in text frames of JSON. The manual
+//! (`reference/http.md`) lists the frames and the close codes.
+//!
+//! - The sub-protocol `bellwether.v1` is selected if the client offers it, and also used if the client offers none.
+//! - When the credit of a subscription is used up, messages wait in its bounded buffer, whose overflow is reported as a
+//!   gap. Only `deliver` costs credit.
+//! - Messages are published in the order of their frames; one that waits for capacity delays the frames after it.
+//!   Answers are sent as soon as they are known, in any order.
+//! - A client that stops reading affects only itself.
+
+mod client_frame;
+mod protocol;
+mod server_frame;
+mod task;
+
+pub use self::protocol::check_socket_frames;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::extract::ws::WebSocketUpgrade;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use bellwether_delivery::{Handover, Reason, Refusal};
+
+use self::task::SocketTask;
+use crate::api::Api;
+use crate::http::client::Client;
+use crate::routes::list_routes;
+
+/// Name of the sub-protocol.
+const PROTOCOL: &str = "bellwether.v1";
+
+list_routes! {
+    /// Publish and subscribe over one WebSocket
+    /// Sub-protocol `bellwether.v1`: text frames of JSON. The client sends `subscribe`, `credit`, `unsubscribe`,
+    /// `publish` and `ping`; the node sends `hello`, `subscribed`, `deliver`, `gap`, `epoch_ended`, `live`,
+    /// `unsubscribed`, `ended`, `published`, `error` and `pong`. To work on a group, the client sends `work`,
+    /// `capacity`, `done`, `retry`, `working` and `give_up`; the node sends `started`, `job` and `answered`.
+    /// 101 - the connection is now a WebSocket
+    GET "/v1/socket" socket = socket, errors BadUpgrade;
+}
+
+pub(crate) async fn socket(
+    State(api): State<Api>,
+    client: Client,
+    headers: HeaderMap,
+    Extension(handover): Extension<Handover>,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Result<Response, Refusal> {
+    let upgrade = upgrade.map_err(|err| {
+        let words = format!("this path accepts only WebSockets: {}", err.body_text());
+        Refusal::new(Reason::BadUpgrade, words)
+    })?;
+    handover.identify(client.session(), &headers, "");
+    let (max_frame_bytes, stop) = (api.max_line_bytes(), handover.stop().clone());
+    Ok(handover.upgrade(upgrade, PROTOCOL, max_frame_bytes, move |socket| {
+        SocketTask::new(api, client.session().clone(), socket, stop).run()
+    }))
+}

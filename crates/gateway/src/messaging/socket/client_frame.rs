@@ -1,0 +1,329 @@
+//! Parses the frames of a client.
+
+use bellwether::work::GroupName;
+use bellwether_delivery::{Beginning, MAX_CAPACITY, Reason, Refusal, SubscriptionFilter};
+use bellwether_text::excerpt;
+use serde::{Deserialize, Serialize};
+
+use crate::durable::job_answer::{ANSWERS, AnswerFields, JobAnswer};
+use crate::http::body::{parse_beside, parse_flat, parse_json};
+use crate::messaging::message_line::MessageLine;
+use crate::messaging::patterns::Patterns;
+use crate::messaging::subscribe::{parse_choice, parse_from};
+
+/// Maximum length of a subscription's id and of `ref`.
+const MAX_ID_BYTES: usize = 128;
+
+/// A frame from the client.
+#[derive(Debug)]
+pub(crate) enum ClientFrame<'a> {
+    Subscribe(Subscribe),
+    Credit {
+        id: String,
+        credit: u32,
+    },
+    Unsubscribe {
+        id: String,
+    },
+    /// Boxed, because most other requests are far smaller.
+    Publish(Box<MessageLine<'a>>),
+    Ping {
+        reference: Option<String>,
+    },
+    Work(StartWork),
+    Capacity {
+        id: String,
+        jobs: u32,
+    },
+    Answer(Box<Answered>),
+}
+
+/// A request to subscribe.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Subscribe {
+    pub(crate) id: String,
+    pub(crate) patterns: Patterns,
+    pub(crate) from: Beginning,
+    pub(crate) filter: SubscriptionFilter,
+    /// `None`: unlimited.
+    pub(crate) credit: Option<u32>,
+}
+
+/// A request to work on a group.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct StartWork {
+    pub(crate) id: String,
+    pub(crate) group: GroupName,
+    /// The topics of the group, for one that does not exist yet.
+    pub(crate) topics: Patterns,
+    pub(crate) capacity: u32,
+}
+
+/// An answer to a job.
+#[derive(Debug)]
+pub(crate) struct Answered {
+    pub(crate) id: String,
+    reference: Option<String>,
+    pub(crate) answer: JobAnswer,
+}
+
+/// An invalid frame: the error, and the request that it concerns.
+#[derive(Debug)]
+pub(crate) struct RequestError {
+    pub(crate) request: RequestId,
+    pub(crate) err: Refusal,
+}
+
+/// Identifies the request that an answer belongs to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct RequestId {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
+    #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
+    pub(crate) reference: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) job: Option<Box<str>>,
+}
+
+/// Fields common to all frames. All other fields are parsed once `op` is known.
+#[derive(Deserialize)]
+struct Head {
+    op: String,
+    id: Option<String>,
+    #[serde(rename = "ref")]
+    reference: Option<String>,
+}
+
+/// The fields of most requests.
+#[derive(Deserialize)]
+#[serde(tag = "op", rename_all = "snake_case", deny_unknown_fields)]
+enum Fields {
+    Subscribe {
+        id: String,
+        patterns: Vec<String>,
+        from: Option<String>,
+        severity: Option<String>,
+        scope: Option<String>,
+        credit: Option<u32>,
+    },
+    Credit {
+        id: String,
+        n: u32,
+    },
+    Unsubscribe {
+        id: String,
+    },
+    Ping {
+        #[serde(rename = "ref")]
+        reference: Option<String>,
+    },
+    Work {
+        id: String,
+        group: String,
+        #[serde(default)]
+        patterns: Vec<String>,
+        capacity: Option<u32>,
+    },
+    Capacity {
+        id: String,
+        n: u32,
+    },
+}
+
+impl<'a> ClientFrame<'a> {
+    pub(crate) fn parse(text: &'a str) -> Result<Self, RequestError> {
+        let frame = text.as_bytes();
+        let head = parse_head(frame).map_err(|err| RequestError {
+            request: RequestId::default(),
+            err,
+        })?;
+        let parsed = check_ids(&head).and_then(|()| Self::parse_fields(&head.op, frame));
+        parsed.map_err(|err| {
+            // Oversized ids are not repeated.
+            let is_short = |text: &String| text.len() <= MAX_ID_BYTES;
+            let request = RequestId {
+                id: head.id.filter(is_short),
+                reference: head.reference.filter(is_short),
+                job: None,
+            };
+            RequestError { request, err }
+        })
+    }
+
+    fn parse_fields(op: &str, frame: &'a [u8]) -> Result<Self, Refusal> {
+        match op {
+            "publish" => Ok(Self::Publish(Box::new(
+                parse_beside(frame, "payload").map_err(of_frame)?,
+            ))),
+            "subscribe" | "credit" | "unsubscribe" | "ping" | "work" | "capacity" => Self::from_fields(parse(frame)?),
+            answer if ANSWERS.contains(&answer) => Ok(Self::Answer(Box::new(Answered::parse(parse(frame)?)?))),
+            other => {
+                let words = format!(
+                    "`op` is `{}`; use subscribe, credit, unsubscribe, publish or ping, and for work groups work, \
+                     capacity, done, retry, working or give_up",
+                    excerpt(other)
+                );
+                Err(Refusal::new(Reason::BadFrame, words))
+            }
+        }
+    }
+
+    fn from_fields(fields: Fields) -> Result<Self, Refusal> {
+        Ok(match fields {
+            Fields::Subscribe {
+                id,
+                patterns,
+                from,
+                severity,
+                scope,
+                credit,
+            } => Self::Subscribe(Subscribe {
+                id,
+                patterns: parse_patterns(&patterns)?,
+                from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
+                filter: SubscriptionFilter {
+                    skips_history: false,
+                    search: None,
+                    severity: severity.map(|text| parse_choice("severity", &text)).transpose()?,
+                    scope: scope
+                        .map(|text| parse_choice("scope", &text))
+                        .transpose()?
+                        .unwrap_or_default(),
+                },
+                credit,
+            }),
+            Fields::Credit { id, n } => Self::Credit { id, credit: n },
+            Fields::Unsubscribe { id } => Self::Unsubscribe { id },
+            Fields::Ping { reference } => Self::Ping { reference },
+            Fields::Work {
+                id,
+                group,
+                patterns,
+                capacity,
+            } => Self::Work(StartWork {
+                id,
+                group: GroupName::new(&group).map_err(|err| Refusal::new(Reason::BadField, err.to_string()))?,
+                topics: match patterns.is_empty() {
+                    true => Patterns::default(),
+                    false => parse_patterns(&patterns)?,
+                },
+                capacity: check_capacity(capacity.unwrap_or(1))?,
+            }),
+            Fields::Capacity { id, n } => Self::Capacity {
+                id,
+                jobs: check_capacity(n)?,
+            },
+        })
+    }
+}
+
+impl Answered {
+    fn parse(fields: AnswerFields<'_>) -> Result<Self, Refusal> {
+        let answer = fields.parse()?;
+        let Some(id) = fields.id else {
+            let words = "`id` is missing: give that of the work which the job belongs to";
+            return Err(Refusal::new(Reason::BadField, words));
+        };
+        Ok(Self {
+            id,
+            reference: fields.reference,
+            answer,
+        })
+    }
+
+    /// The fields that the reply to this answer repeats, so that the client recognises it.
+    pub(crate) fn request(&self) -> RequestId {
+        RequestId {
+            id: Some(self.id.clone()),
+            reference: self.reference.clone(),
+            job: Some(self.answer.job.to_string().into()),
+        }
+    }
+}
+
+impl RequestId {
+    pub(crate) fn subscription(id: impl Into<String>) -> Self {
+        Self {
+            id: Some(id.into()),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn reference(reference: Option<String>) -> Self {
+        Self {
+            reference,
+            ..Self::default()
+        }
+    }
+}
+
+/// Requires an object: serde would also accept a list, as the fields in order.
+fn parse_head(frame: &[u8]) -> Result<Head, Refusal> {
+    if frame.trim_ascii_start().first() != Some(&b'{') {
+        let words = "a frame is a JSON object such as {\"op\":\"ping\"}";
+        return Err(Refusal::new(Reason::BadFrame, words));
+    }
+    parse_flat(frame).map_err(of_frame)
+}
+
+fn parse<'a, T: Deserialize<'a>>(frame: &'a [u8]) -> Result<T, Refusal> {
+    parse_json(frame).map_err(of_frame)
+}
+
+fn of_frame(err: Refusal) -> Refusal {
+    err.map_words(|words| words.replace("the body", "the frame"))
+}
+
+fn check_ids(head: &Head) -> Result<(), Refusal> {
+    for (name, text) in [("id", &head.id), ("ref", &head.reference)] {
+        match text {
+            Some(text) if text.len() > MAX_ID_BYTES || (name == "id" && text.is_empty()) => {
+                let words = format!("`{name}` has {} bytes; 1 to {MAX_ID_BYTES} are allowed", text.len());
+                return Err(Refusal::new(Reason::BadId, words));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Parses `instance/pattern` texts, of which there must be some.
+fn parse_patterns(texts: &[String]) -> Result<Patterns, Refusal> {
+    let mut patterns = Patterns::default();
+    for pattern in texts {
+        patterns.add(pattern)?;
+    }
+    patterns.check()?;
+    Ok(patterns)
+}
+
+fn check_capacity(jobs: u32) -> Result<u32, Refusal> {
+    match jobs <= MAX_CAPACITY {
+        true => Ok(jobs),
+        false => {
+            let words = format!("the capacity must be a number of jobs up to {MAX_CAPACITY}; 0 pauses");
+            Err(Refusal::new(Reason::BadField, words))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bellwether::subscriptions::SubscriptionScope;
+
+    use super::*;
+
+    #[test]
+    fn a_subscription_has_the_scope_that_its_frame_names() {
+        let scope = |field: &str| {
+            let frame = format!(r#"{{"op":"subscribe","id":"s","patterns":["events/t"]{field}}}"#);
+            match ClientFrame::parse(&frame) {
+                Ok(ClientFrame::Subscribe(subscribe)) => Some(subscribe.filter.scope),
+                _ => None,
+            }
+        };
+        assert_eq!(scope(""), Some(SubscriptionScope::Mesh));
+        assert_eq!(scope(r#","scope":"zone""#), Some(SubscriptionScope::Zone));
+        assert_eq!(scope(r#","scope":"fra1""#), None);
+    }
+}

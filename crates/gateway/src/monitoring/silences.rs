@@ -1,0 +1,113 @@
+//! `/v1/silences`: times in which some alerts are not sent to on-call services.
+
+use axum::body::Body;
+use axum::response::Response;
+use bellwether::Timestamp;
+use bellwether::alerts::{NewSilence, Selector, SilenceError, SilenceState};
+use bellwether::catalogue::Reason as Violation;
+use bellwether_delivery::{Reason, Refusal};
+use bellwether_outside::Endpoints;
+use bellwether_problems::words::shortened;
+use bellwether_text::{excerpt, quantity};
+use serde::Deserialize;
+
+use crate::http::body::read_json;
+use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::response::json;
+use crate::routes::list_routes;
+
+/// Maximum size of a request: a selection of 4 KiB and a reason, even if every character is escaped.
+const BODY_BYTES: usize = 32 * 1024;
+
+// An invalid field has the status of `UnknownType`.
+list_routes! {
+    /// The silences of the mesh
+    /// ?all boolean - also those that have ended within five days
+    /// 200 Silence[] - those that hold, then those that begin later
+    /// Silence = {id reason created_by: text, state: 'active'|'pending'|'ended', select: Selector,
+    ///   created_at starts_at ends_at: time, ended_by: text|null, missing? warnings?: text[]}
+    /// Selector = exactly {services? hosts? tags? keys?: text[]}
+    GET "/v1/silences" silences = list, errors BadQuery;
+
+    /// Keep some alerts from on-call services for a time
+    /// An alert must match each field of `select`, and there one of the values. Tags are written NAME=VALUE.
+    /// body exactly {select: Selector, for: text (30m), reason: text (deploy), starts_at?: time|null}
+    /// 200 Silence - it holds at all nodes but the `missing`; `warnings` also name nodes that will not obey it
+    POST "/v1/silences" add_silence = add, needs Silence, errors BadQuery UnknownType TooManySilences;
+
+    /// End a silence; what still fails pages
+    /// {id} text<16> (9f86d081884c7d65) - id of the silence
+    /// 200 Silence - it has ended, now or earlier
+    DELETE "/v1/silences/{id}" end_silence = end, errors BadQuery UnknownSilence;
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SilencesQuery {
+    all: Option<String>,
+}
+
+/// The body of a request for a silence.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    select: Selector,
+    #[serde(rename = "for")]
+    duration: String,
+    reason: String,
+    starts_at: Option<Timestamp>,
+}
+
+async fn list(Call { api, client, query }: Call<SilencesQuery>) -> Result<Response, Refusal> {
+    client.may_look()?;
+    let wants_all = query_flag("all", query.all.as_deref())?;
+    let mut silences = api.node.alerts().silences().list();
+    silences.retain(|silence| wants_all || silence.state != SilenceState::Ended);
+    Ok(json(&silences))
+}
+
+async fn add(Call { api, client, .. }: Call, body: Body) -> Result<Response, Refusal> {
+    let wanted: Wanted = read_json(body, BODY_BYTES).await?;
+    let duration = quantity::duration(&wanted.duration).ok_or_else(|| {
+        let words = format!(
+            "`for` is a duration such as \"30m\" or \"2h\", not `{}`",
+            excerpt(&wanted.duration)
+        );
+        Refusal::violation(Violation::InvalidFields, &["for"], words)
+    })?;
+    let mut new = NewSilence::new(wanted.select, duration, wanted.reason);
+    new.starts_at = wanted.starts_at;
+    let mut change = api
+        .node
+        .alerts()
+        .silences()
+        .add(new, client.name())
+        .await
+        .map_err(|err| refusal(&err))?;
+    let earlier = shortened(api.endpoints.iter().flat_map(Endpoints::earlier_senders), ", ");
+    if !earlier.is_empty() {
+        change.warnings.push(format!(
+            "nodes of release 0.4.0 or earlier may send to an on-call service, and will not obey this silence: {earlier}"
+        ));
+    }
+    Ok(json(&change))
+}
+
+async fn end(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
+    client.may_silence()?;
+    let id = path_parameters(path)?;
+    let change = api.node.alerts().silences().end(&id, client.name()).await;
+    Ok(json(&change.map_err(|err| refusal(&err))?))
+}
+
+fn refusal(err: &SilenceError) -> Refusal {
+    let reason = match err {
+        SilenceError::Invalid { field, .. } => {
+            return Refusal::violation(Violation::InvalidFields, &[*field], err.to_string());
+        }
+        SilenceError::TooMany => Reason::TooManySilences,
+        SilenceError::Unknown => Reason::UnknownSilence,
+        _ => Reason::Internal,
+    };
+    Refusal::new(reason, err.to_string())
+}

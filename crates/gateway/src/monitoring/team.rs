@@ -1,0 +1,76 @@
+//! `/v1/me` and `/v1/blocked`: who a client is, and the names that no node serves.
+
+use axum::response::Response;
+use bellwether::Instance;
+use bellwether::alerts::team::{BlockChange, BlockError};
+use bellwether::catalogue::Reason as Violation;
+use bellwether_access::Principal;
+use bellwether_delivery::{Reason, Refusal};
+use serde_json::json;
+
+use crate::http::request::{Call, InPath, path_parameters};
+use crate::http::response::json;
+use crate::monitoring::alerts::ACKNOWLEDGEMENTS;
+use crate::routes::list_routes;
+
+// An invalid name has the status of `UnknownType`.
+list_routes! {
+    /// Who the client is, and what it may do about alerts
+    /// 200 {name: text|null, may_acknowledge may_silence: boolean} - `name` is null without a verified token
+    GET "/v1/me" me = me, errors BadQuery;
+
+    /// The names that are blocked
+    /// 200 {name blocked_by: text, blocked_at: time}[] - in alphabetical order
+    GET "/v1/blocked" blocked_names = list, errors BadQuery;
+
+    /// Block all tokens with a name on every node, and end their connections
+    /// {name} text<64> (ann) - name of the principal
+    /// 200 BlockChange - the `missing` nodes learn of it when they are back; the `earlier_nodes` will not obey it
+    /// BlockChange = {missing earlier_nodes: text[]}
+    PUT "/v1/blocked/{name}" block_name = block, errors BadQuery UnknownType TooManyBlocks;
+
+    /// Lift the block of a name
+    /// {name} text<64> (ann) - name of the principal
+    /// 200 BlockChange - it is lifted at all nodes but the `missing`
+    DELETE "/v1/blocked/{name}" unblock_name = unblock, errors BadQuery UnknownType UnknownBlock;
+}
+
+async fn me(Call { client, .. }: Call) -> Response {
+    json(&json!({
+        "name": client.token_name(),
+        "may_acknowledge": client.has_topic_permission(Instance::Alerts, ACKNOWLEDGEMENTS),
+        "may_silence": client.has_silence_permission(),
+    }))
+}
+
+async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
+    client.may_look()?;
+    Ok(json(&api.node.alerts().team().blocked()))
+}
+
+async fn block(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    answer(api.node.alerts().team().block(&name_in(path)?, client.name()).await)
+}
+
+async fn unblock(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    answer(api.node.alerts().team().unblock(&name_in(path)?, client.name()).await)
+}
+
+fn name_in(path: InPath) -> Result<String, Refusal> {
+    let name = path_parameters(path)?;
+    Principal::check_name(&name)
+        .map_err(|err| Refusal::violation(Violation::InvalidFields, &["name"], err.to_string()))?;
+    Ok(name)
+}
+
+fn answer(change: Result<BlockChange, BlockError>) -> Result<Response, Refusal> {
+    change.map(|change| json(&change)).map_err(|err| {
+        let reason = match err {
+            BlockError::TooMany => Reason::TooManyBlocks,
+            BlockError::Unknown => Reason::UnknownBlock,
+        };
+        Refusal::new(reason, err.to_string())
+    })
+}

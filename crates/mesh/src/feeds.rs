@@ -1,0 +1,9 @@
+//! Messages between nodes: writing, reading and confirming feeds, their replays and their copies.
+
+pub(crate) mod confirmation;
+pub(crate) mod copies;
+pub(crate) mod history;
+pub(crate) mod reader;
+pub(crate) mod replay;
+pub(crate) mod sources;
+pub(crate) mod writer;

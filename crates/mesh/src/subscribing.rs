@@ -1,0 +1,5 @@
+//! Subscriptions to the whole mesh, and resuming them.
+
+pub(crate) mod catch_up;
+pub(crate) mod resume_token;
+pub(crate) mod subscription;

@@ -1,0 +1,148 @@
+//! The feeds of one source while they are read, from this node or from peers.
+
+use std::collections::VecDeque;
+
+use bellwether_broker::Delivery;
+use bellwether_message::{NodeId, Pattern, Timestamp};
+use bellwether_protocol::replay::plan::{Holder, Progress, Read};
+use bellwether_protocol::replay::{Query, ReplayCursor, Searched};
+
+use super::Locator;
+use crate::feeds::history::PieceReader;
+use crate::feeds::replay::{LocalFeed, Replay, ReplayError, Replays};
+
+/// The feeds of one source during a round, one after the other.
+pub(super) struct Feed {
+    pub(super) progress: Progress,
+    parts: Parts,
+    pub(super) ready: VecDeque<Delivery>,
+    /// Whether the round reads nothing more of the source.
+    pub(super) is_done: bool,
+    /// The latest timestamp so far. A clock that was set back must not change the order of the feed.
+    time: Timestamp,
+}
+
+/// The parts of a feed, as they are read.
+enum Parts {
+    /// From this node's own feed.
+    Own(Box<LocalFeed>),
+    /// From the answer of a peer.
+    Peer(Replay),
+    /// From the pieces of a history.
+    Pieces(Box<PieceReader>),
+}
+
+impl Feed {
+    /// Starts a read of the messages that match the patterns and the query. `None` if this node has no such feed of its own.
+    pub(super) async fn open(
+        at: &Locator,
+        read: Read,
+        (patterns, query): (&[Pattern], Option<Query>),
+        reads_history: bool,
+    ) -> Option<Self> {
+        let (progress, instance, through) = (Progress::of(&read), at.instance, read.through);
+        let (source, start, mesh) = (read.source, (read.start.epoch, read.start.at), at.mesh.as_ref());
+        let ask = |replays| {
+            let replay = mesh?.replay(&source, instance, (patterns, query.as_ref()), start, through, replays);
+            Some(Self::new(progress.clone(), Parts::Peer(replay)))
+        };
+        match read.holder {
+            Holder::Pieces(route) => {
+                let reader = PieceReader::new(mesh?, source.node.clone(), (instance, patterns.to_vec(), query), route);
+                return Some(Self::new(progress, Parts::Pieces(Box::new(reader))));
+            }
+            Holder::Copy(holder) => return ask(Replays::CopyAt(holder)),
+            Holder::Writer if source == *at.broker.source() => {}
+            Holder::Writer if reads_history => return ask(Replays::WithHistory),
+            Holder::Writer => return ask(Replays::Retained),
+        }
+        // Messages that this node's disk lacks are read from copies until they are back.
+        if let Some(mesh) = mesh
+            && mesh.lacks(instance, start).await
+            && let Some(mut copied) = ask(Replays::Retained)
+            && copied.begun().await.is_ok()
+        {
+            return Some(copied);
+        }
+        let (broker, patterns) = (at.broker.reading_history(reads_history), patterns.to_vec());
+        let opened = LocalFeed::open(&broker, instance, move |broker, is_awaited| {
+            let open = |start| ReplayCursor::new(broker, instance, &patterns, start, through, is_awaited);
+            ReplayCursor::search(query.as_ref(), Searched::Own(broker), start, is_awaited, open)
+        });
+        opened.await.map(|feed| Self::new(progress, Parts::Own(feed)))
+    }
+
+    fn new(mut progress: Progress, parts: Parts) -> Self {
+        progress.reading = match &parts {
+            Parts::Own(feed) => Some(feed.cursor.source().clone()),
+            Parts::Peer(_) => None,
+            Parts::Pieces(pieces) => Some(pieces.source.clone()),
+        };
+        Self {
+            progress,
+            parts,
+            ready: VecDeque::new(),
+            is_done: false,
+            time: Timestamp::from_millis(i64::MIN),
+        }
+    }
+
+    pub(super) fn node(&self) -> &NodeId {
+        &self.progress.source.node
+    }
+
+    /// Continues with the next read of the source, if there is one.
+    pub(super) fn continue_with(&mut self, next: Option<Self>) {
+        match next {
+            Some(next) => (self.progress, self.parts) = (next.progress, next.parts),
+            None => self.is_done = true,
+        }
+    }
+
+    /// Waits until it is known which feed is read.
+    pub(super) async fn begun(&mut self) -> Result<(), ReplayError> {
+        match self.progress.reading {
+            Some(_) => Ok(()),
+            None => self.read_part().await,
+        }
+    }
+
+    /// Fills `ready`, unless the feed was read to its end.
+    pub(super) async fn read(&mut self) -> Result<(), ReplayError> {
+        while self.ready.is_empty() && !self.progress.is_complete {
+            self.read_part().await?;
+        }
+        Ok(())
+    }
+
+    async fn read_part(&mut self) -> Result<(), ReplayError> {
+        let part = match &mut self.parts {
+            Parts::Own(feed) => {
+                let part = feed.read().await;
+                tokio::task::yield_now().await;
+                part
+            }
+            Parts::Pieces(pieces) => pieces.read().await,
+            // Without a sender, the node is stopping.
+            Parts::Peer(parts) => parts.recv().await.unwrap_or(Err(ReplayError::NotLinked))?,
+        };
+        self.progress.reading = Some(part.source);
+        self.progress.seen = part.seen.or(self.progress.seen);
+        self.ready = part.deliveries;
+        (self.progress.is_complete, self.progress.is_cut) = (part.is_last, part.is_cut);
+        Ok(())
+    }
+
+    /// Timestamp by which the next delivery is merged; gaps and ends go first.
+    pub(super) fn next_time(&self) -> Timestamp {
+        match self.ready.front() {
+            Some(Delivery::Message(envelope)) => self.time.max(envelope.timestamp()),
+            _ => Timestamp::from_millis(i64::MIN),
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Delivery> {
+        self.time = self.next_time().max(self.time);
+        self.ready.pop_front()
+    }
+}
