@@ -53,9 +53,9 @@ pub(super) struct Shared {
 }
 
 impl EventTypes {
-    /// Reads the types from the disk, and begins to share them.
+    /// Reads the types from the disk.
     #[doc(hidden)]
-    pub fn start(
+    pub fn open(
         disk: Arc<dyn Disk>,
         data_dir: &Path,
         (broker, mesh): (&Broker, Option<&Mesh>),
@@ -67,7 +67,7 @@ impl EventTypes {
             tracing::error!(target: LOG_TARGET, %err, "cannot read the event types: this node checks messages once others have sent them");
         }
         let has_types = records.read().types().next().is_some();
-        let shared = Arc::new(Shared {
+        Self(Arc::new(Shared {
             has_types: AtomicBool::new(has_types),
             records,
             verdicts: Verdicts::new(),
@@ -76,20 +76,25 @@ impl EventTypes {
             broker: broker.clone(),
             mesh: mesh.cloned(),
             supervisor: supervisor.clone(),
-        });
-        if has_types {
+        }))
+    }
+
+    /// Begins to share the types with other nodes. Call it once.
+    #[doc(hidden)]
+    pub fn start_sharing(&self) {
+        let (shared, supervisor) = (&self.0, &self.0.supervisor);
+        if shared.has_types.load(Ordering::Acquire) {
             let (this, stored) = (shared.clone(), shared.records.read().types().cloned().collect());
             supervisor.spawn("misread patterns", async move {
                 this.off_runtime(move || log_misread_patterns(stored)).await;
             });
         }
-        if let Some(mesh) = mesh.cloned() {
+        if let Some(mesh) = shared.mesh.clone() {
             let answering = shared.clone();
             mesh.answer(&EXCHANGE, move |question| answering.clone().answer(question));
             let sharing = Sharing(shared.clone());
             supervisor.spawn_forever("event types", async move { mesh.share(&sharing).await });
         }
-        Self(shared)
     }
 
     /// Stores the last changes. Nothing is written afterwards: the data directory may belong to another node then.

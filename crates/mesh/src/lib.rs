@@ -53,7 +53,7 @@ pub use bellwether_protocol::feature::{Feature, Features};
 pub use bellwether_protocol::known_members::KnownMember;
 pub use bellwether_protocol::lane::Lane;
 pub use bellwether_protocol::life::{Life, MemberLife, Parting};
-pub use bellwether_protocol::member::{Member, MemberState, living};
+pub use bellwether_protocol::member::{Member, MemberState, living, own_member};
 pub use bellwether_protocol::own_address::{HostAddress, NoAddress};
 pub use bellwether_protocol::replay::{Candidate, Filter, Query};
 pub use bellwether_protocol::roster::Unlinked;

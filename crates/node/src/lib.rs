@@ -59,6 +59,7 @@
 mod builder;
 mod directory_lock;
 mod durable;
+mod hooks;
 pub mod host;
 mod messaging;
 mod monitoring;

@@ -5,3 +5,42 @@ pub(crate) mod os_process;
 pub(crate) mod problems;
 pub(crate) mod reporting;
 pub(crate) mod snapshot;
+
+use bellwether_config::Config;
+use bellwether_reporting::{InstanceInfo, ReportingNode};
+
+use crate::messaging::Messaging;
+use crate::node::Node;
+
+/// What a node keeps for its reports.
+#[derive(Debug)]
+pub(crate) struct Monitoring {
+    pub(crate) reporting: ReportingNode,
+    /// For snapshots. `None` if the node serves no NATS clients.
+    nats_own_subjects: Option<bool>,
+}
+
+impl Monitoring {
+    pub(crate) fn start(config: &Config, bus: &Messaging) -> Self {
+        let (broker, mesh, supervisor) = (bus.broker.clone(), bus.mesh.clone(), bus.supervisor.clone());
+        let health = bus.disk_health_of_files();
+        let files = (bus.data_dir.as_path(), &health, bus.disk().clone(), bus.was_writable);
+        let reporting = ReportingNode::start(broker, mesh, supervisor, config, files, bus.spans.publish_observer());
+        ReportingNode::start_trends(&reporting, bus.history.clone());
+        Self {
+            reporting,
+            nats_own_subjects: config.nats.map(|_| config.nats_own_subjects),
+        }
+    }
+}
+
+impl Node {
+    /// All ten instances with their totals, sizes and limits.
+    pub fn instances(&self) -> Vec<InstanceInfo> {
+        self.reporting().instances()
+    }
+
+    pub(crate) fn reporting(&self) -> &ReportingNode {
+        &self.monitoring().reporting
+    }
+}

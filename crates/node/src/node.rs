@@ -4,38 +4,25 @@ mod starting;
 mod stopping;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bellwether_broker::{Broker, Counters, NotStored, StorageProblem, StoreFigures, TopicCount};
+use bellwether_broker::{Counters, NotStored, StorageProblem, StoreFigures, TopicCount};
 use bellwether_config::Config;
-use bellwether_lock::Mutex;
-use bellwether_mesh::{Feature, Member, Mesh, NodeHistory, SeedStatus, Supervisor};
+use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, own_member};
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
-use bellwether_reporting::{InstanceInfo, ReportingNode};
-use bellwether_store::DiskHealth;
-use bellwether_streams::{NodeStreams, StreamName};
-use bellwether_work::Groups;
-use tokio::sync::Semaphore;
+use bellwether_reporting::ReportingNode;
 
 pub use self::starting::StartError;
+use self::stopping::StopState;
 pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
-use crate::directory_lock::DirectoryLock;
-use crate::durable::inventory::Inventories;
-use crate::durable::kept::Kept;
-use crate::durable::processes::Processes;
-use crate::messaging::clean_stops::CleanStops;
-use crate::messaging::event_types::EventTypes;
-use crate::messaging::known_members::MembersFile;
-use crate::messaging::later::LaterMessages;
-use crate::messaging::publishing::Elsewhere;
-use crate::messaging::spans::Spans;
-use crate::messaging::storage::Feeds;
-use crate::messaging::witness::Witness;
+use crate::durable::Durable;
+use crate::event_types::EventTypes;
+use crate::messaging::Messaging;
+use crate::monitoring::Monitoring;
 
 /// A running node. Cheap to clone. It runs until [`shutdown`](Self::shutdown) or [`leave`](Self::leave), even when
 /// every handle has been dropped.
@@ -46,59 +33,13 @@ pub struct Node {
 
 #[derive(Debug)]
 struct Inner {
-    cluster: String,
-    broker: Broker,
-    supervisor: Supervisor,
-    /// `None` without a cluster secret: the node then serves local clients only.
-    mesh: Option<Mesh>,
-    data_dir: PathBuf,
-    /// Until the node has stopped.
-    lock: Mutex<Option<DirectoryLock>>,
-    /// Names for which something is stored there that this node does not serve.
-    former_names: Vec<NodeId>,
-    /// For snapshots. `None` if the node serves no NATS clients.
-    nats_own_subjects: Option<bool>,
-    /// `None` if the node remembers no members.
-    members_file: Option<Arc<MembersFile>>,
-    clean_stops: CleanStops,
-    /// Both in milliseconds; they change when a new configuration is [applied](Node::take_over).
-    drain_timeout: AtomicU64,
-    copy_timeout: AtomicU64,
-    /// See [`Node::lost_at_stop`].
-    lost_at_stop: AtomicU64,
-    /// See [`Node::left_behind`].
-    left_behind: Mutex<Vec<Kept>>,
-    /// See [`Node::copies_cut_short`].
-    copies_cut_short: Mutex<Vec<StreamName>>,
-    inventories: Arc<Inventories>,
-    /// Has one permit, for whoever has the node retire.
-    retiring_turn: Semaphore,
-    reporting: ReportingNode,
-    spans: Spans,
-    feeds: Feeds,
-    history: Option<Arc<NodeHistory>>,
-    disk_health: DiskHealth,
-    /// Whether the data directory could be written at the start.
-    was_writable: bool,
-    event_types: EventTypes,
-    later: LaterMessages,
-    elsewhere: Arc<Elsewhere>,
-    groups: Groups,
-    streams: Arc<NodeStreams>,
-    processes: Processes,
-    witness: Witness,
+    messaging: Messaging,
+    durable: Durable,
+    monitoring: Monitoring,
+    stop: StopState,
 }
 
 impl Node {
-    /// How the writes to the disk with the [data directory](Self::data_dir) end.
-    pub(crate) fn disk_health(&self) -> &DiskHealth {
-        &self.inner.disk_health
-    }
-
-    pub(crate) fn was_writable(&self) -> bool {
-        self.inner.was_writable
-    }
-
     /// Returns a builder for a node with this id and defaults for all else: a free port of the loopback interface and
     /// no cluster secret.
     pub fn builder(name: NodeId) -> NodeBuilder {
@@ -148,7 +89,7 @@ impl Node {
 
     /// Largest payload in bytes that an instance accepts, by the configuration in force now.
     pub fn max_payload_bytes(&self, instance: Instance) -> usize {
-        self.inner.broker.max_payload_bytes(instance)
+        self.broker().max_payload_bytes(instance)
     }
 
     /// Applies the differences between two configurations that need no restart, as listed by [`Config::changes`]:
@@ -158,12 +99,7 @@ impl Node {
     /// Listeners, permissions and logging are not part of the node; the program applies those itself. `newer` must have
     /// passed [`Config::check`].
     pub fn take_over(&self, older: &Config, newer: &Config) {
-        self.inner
-            .drain_timeout
-            .store(newer.drain_timeout.as_millis() as u64, Ordering::Relaxed);
-        self.inner
-            .copy_timeout
-            .store(newer.copy_timeout.as_millis() as u64, Ordering::Relaxed);
+        self.inner.stop.take_timeouts(newer);
         let settings = older.instances.iter().zip(&newer.instances);
         for (instance, (old, new)) in Instance::ALL.into_iter().zip(settings) {
             if old != new {
@@ -175,49 +111,47 @@ impl Node {
 
     /// The message types that users have defined on `events`.
     pub fn event_types(&self) -> &EventTypes {
-        &self.inner.event_types
+        &self.messaging().event_types
     }
 
     /// Name of the cluster.
     pub fn cluster(&self) -> &str {
-        &self.inner.cluster
+        &self.messaging().cluster
     }
 
     /// Directory for state that must survive a restart.
     pub fn data_dir(&self) -> &Path {
-        &self.inner.data_dir
+        &self.messaging().data_dir
     }
 
     /// Former names of this node for which messages, work groups or streams are stored in its data directory. It does not
     /// serve them.
     pub fn former_names(&self) -> &[NodeId] {
-        &self.inner.former_names
-    }
-
-    pub(crate) fn nats_own_subjects(&self) -> Option<bool> {
-        self.inner.nats_own_subjects
+        &self.messaging().former_names
     }
 
     /// The node's part of the mesh, for listeners that share records with listeners of other nodes.
     #[doc(hidden)]
     pub fn mesh(&self) -> Option<&Mesh> {
-        self.inner.mesh.as_ref()
+        self.messaging().mesh.as_ref()
     }
 
     /// Time since the node started, by a monotonic clock. The broker and the mesh use the same clock to detect
     /// subscribers that have stopped reading.
     pub fn uptime(&self) -> Duration {
-        self.reporting().uptime()
+        self.messaging().uptime()
     }
 
     /// The membership view: this node and every known member of all zones, by node id.
     pub fn members(&self) -> Vec<Member> {
-        self.reporting().members()
+        let Messaging { listen, version, .. } = self.messaging();
+        let alone = || vec![own_member(self.broker().source(), *listen, version)];
+        self.mesh().map_or_else(alone, Mesh::members)
     }
 
     /// The [members](Self::members) without those of other zones.
     pub fn zone_members(&self) -> Vec<Member> {
-        self.reporting().zone_members()
+        self.mesh().map_or_else(|| self.members(), Mesh::zone_members)
     }
 
     /// The zone of a member, which may be this node. `None` if it has none, or this node has none.
@@ -230,22 +164,17 @@ impl Node {
         self.mesh().map(Mesh::other_zones).unwrap_or_default()
     }
 
-    /// All ten instances with their totals, sizes and limits.
-    pub fn instances(&self) -> Vec<InstanceInfo> {
-        self.reporting().instances()
-    }
-
     /// Returns up to `most` topics of an instance, the busiest first. Messages published here and received from peers
     /// both count, since the node started or last forgot its topics (at 131,072 of them).
     ///
     /// Holds up publishers of the instance while it reads all counters, some nanoseconds each.
     pub fn busiest_topics(&self, instance: Instance, most: usize) -> Vec<TopicCount> {
-        self.inner.broker.busiest_topics(instance, most)
+        self.broker().busiest_topics(instance, most)
     }
 
     /// Message totals of one instance since the node started.
     pub fn counters(&self, instance: Instance) -> &Counters {
-        self.inner.broker.counters(instance)
+        self.broker().counters(instance)
     }
 
     /// Waits for the first join. Returns at once without a mesh or without seeds. Cancel safe.
@@ -284,22 +213,22 @@ impl Node {
 
     /// This node's id.
     pub fn id(&self) -> &NodeId {
-        &self.inner.broker.source().node
+        &self.broker().source().node
     }
 
     /// This node's epoch: a number that rises at every start.
     pub fn epoch(&self) -> Epoch {
-        self.inner.broker.source().epoch
+        self.broker().source().epoch
     }
 
     /// Version of the program that runs this node: [`Config::version`].
     pub fn version(&self) -> &'static str {
-        self.inner.reporting.version()
+        self.messaging().version
     }
 
     /// Whether messages are signed. False without a cluster secret; there is then no mesh either.
     pub fn is_signed(&self) -> bool {
-        self.inner.mesh.is_some()
+        self.mesh().is_some()
     }
 
     /// Whether a link is up to a node of the first release, which has none of the optional features.
@@ -319,69 +248,16 @@ impl Node {
     pub fn timestamp(&self) -> Timestamp {
         self.broker().timestamp()
     }
-}
 
-// The parts of the node, for the other files of this crate.
-impl Node {
-    pub(crate) fn members_file(&self) -> Option<&Arc<MembersFile>> {
-        self.inner.members_file.as_ref()
+    pub(crate) fn messaging(&self) -> &Messaging {
+        &self.inner.messaging
     }
 
-    pub(crate) fn inventories(&self) -> &Inventories {
-        &self.inner.inventories
+    pub(crate) fn durable(&self) -> &Durable {
+        &self.inner.durable
     }
 
-    pub(crate) fn retiring_turn(&self) -> &Semaphore {
-        &self.inner.retiring_turn
-    }
-
-    pub(crate) fn broker(&self) -> &Broker {
-        &self.inner.broker
-    }
-
-    pub(crate) fn supervisor(&self) -> &Supervisor {
-        &self.inner.supervisor
-    }
-
-    pub(crate) fn reporting(&self) -> &ReportingNode {
-        &self.inner.reporting
-    }
-
-    pub(crate) fn spans(&self) -> &Spans {
-        &self.inner.spans
-    }
-
-    pub(crate) fn feeds(&self) -> &Feeds {
-        &self.inner.feeds
-    }
-
-    /// Whether this node writes or copies the history of an instance.
-    pub(crate) fn has_history(&self, instance: Instance) -> bool {
-        self.history().is_some_and(|history| history.covers(instance))
-    }
-
-    pub(crate) fn history(&self) -> Option<&NodeHistory> {
-        self.inner.history.as_deref()
-    }
-
-    pub(crate) fn later_messages(&self) -> &LaterMessages {
-        &self.inner.later
-    }
-
-    pub(crate) fn elsewhere(&self) -> &Elsewhere {
-        &self.inner.elsewhere
-    }
-
-    pub(crate) fn groups_state(&self) -> &Groups {
-        &self.inner.groups
-    }
-
-    /// The processes of the mesh.
-    pub fn processes(&self) -> Processes {
-        self.inner.processes.clone()
-    }
-
-    pub(crate) fn streams_state(&self) -> &Arc<NodeStreams> {
-        &self.inner.streams
+    pub(crate) fn monitoring(&self) -> &Monitoring {
+        &self.inner.monitoring
     }
 }

@@ -25,6 +25,19 @@ pub enum MemberState {
     Down,
 }
 
+/// The entry of a node in its own view.
+pub fn own_member(own: &Source, address: SocketAddr, version: &str) -> Member {
+    Member {
+        node: own.node.clone(),
+        epoch: own.epoch,
+        address,
+        state: MemberState::Own,
+        inbound: true,
+        outbound: true,
+        version: version.to_owned(),
+    }
+}
+
 /// What a view that is sorted by node id says about a peer.
 pub fn presence(members: &[Member], peer: &Source) -> Presence {
     let row = members.binary_search_by(|member| member.node.cmp(&peer.node)).ok();

@@ -18,7 +18,7 @@ use bellwether_broker::{Broker, PublishError, PublishObserver, SubscribeError};
 use bellwether_catalogue::spelling::canonical_draft;
 use bellwether_lock::Mutex;
 use bellwether_mesh::records::agreement::Parts;
-use bellwether_mesh::{Member, MemberSet, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
+use bellwether_mesh::{Member, MemberSet, Mesh, ReplayFrom, Subscription, Supervisor, living, own_member};
 use bellwether_message::views::{HostInfo, Tags};
 use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Timestamp};
 use bellwether_store::{DiskHealth, StateFile};
@@ -117,18 +117,8 @@ impl<S, U> Deref for Part<S, U> {
 
 impl Context {
     pub(crate) fn members(&self) -> Vec<Member> {
-        if let Some(mesh) = self.mesh() {
-            return mesh.members();
-        }
-        vec![Member {
-            node: self.id().clone(),
-            epoch: self.epoch(),
-            address: self.listen,
-            state: MemberState::Own,
-            inbound: true,
-            outbound: true,
-            version: self.version().to_owned(),
-        }]
+        let alone = || vec![own_member(self.broker.source(), self.listen, self.version)];
+        self.mesh().map_or_else(alone, Mesh::members)
     }
 
     pub(crate) fn zone_members(&self) -> Vec<Member> {

@@ -12,7 +12,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::{KeyRing, Source, ZoneName};
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::known_members::{KnownMember, KnownMembers};
-use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::member;
 use bellwether_protocol::own_address::{AddressSettings, Choice, NoAddress};
 use bellwether_protocol::roster::Roster;
 use bellwether_protocol::upstream::Upstreams;
@@ -31,7 +31,7 @@ use crate::linking::questions::Answerers;
 use crate::linking::work_stream::WorkStream;
 use crate::members::away::Absences;
 use crate::members::lives::{Lives, NoticeFiles};
-use crate::members::membership::{Gossip, GossipSettings, INBOX};
+use crate::members::membership::{Gossip, GossipSettings, INBOX, Received};
 use crate::members::own_address::{AddressKeeper, host_network};
 use crate::members::zones::Zones;
 use crate::network::carrying::{self, Carrying};
@@ -121,6 +121,28 @@ impl MeshSettings {
             },
         }
     }
+
+    /// What the certificate of the node offers to its peers.
+    fn features(&self) -> Features {
+        let features = match self.stream_votes {
+            _ if self.is_ephemeral => Features::of_ephemeral(),
+            true => Features::all(),
+            false => Features::all().without(Feature::StreamVotes),
+        };
+        let features = match self.known_members.is_empty() {
+            true => features.with(Feature::FirstJoin),
+            false => features,
+        };
+        let features = match self.carries {
+            true => features.with(Feature::Carries),
+            false => features,
+        };
+        match &self.history {
+            Some(history) if history.holds_trends() => features,
+            Some(_) => features.without(Feature::Trends),
+            None => features.without(Feature::History).without(Feature::Trends),
+        }
+    }
 }
 
 impl Mesh {
@@ -143,25 +165,7 @@ impl Mesh {
                     .zone
                     .take_if(|zone| settings.zone.as_ref().is_none_or(|own| own == zone));
             }
-            let features = match settings.stream_votes {
-                _ if settings.is_ephemeral => Features::of_ephemeral(),
-                true => Features::all(),
-                false => Features::all().without(Feature::StreamVotes),
-            };
-            let features = match settings.known_members.is_empty() {
-                true => features.with(Feature::FirstJoin),
-                false => features,
-            };
-            let features = match settings.carries {
-                true => features.with(Feature::Carries),
-                false => features,
-            };
-
-            let features = match &settings.history {
-                Some(history) if history.holds_trends() => features,
-                Some(_) => features.without(Feature::Trends),
-                None => features.without(Feature::History).without(Feature::Trends),
-            };
+            let features = settings.features();
             let bind = |address| {
                 let place = (settings.zone.as_ref(), settings.domain.as_ref());
                 let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, place, features)?;
@@ -178,80 +182,17 @@ impl Mesh {
             let address = keeper.current.listen;
             let tcp_port = settings.carries.then(|| sockets.listen_tcp(address)).transpose();
             let tcp_port = tcp_port.map_err(|source| MeshError::Carry { address, source })?;
-            let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
-            let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
+            let (seeds, interval) = (settings.seeds.clone(), settings.gossip_interval);
             let (gossip_inbox, inbox) = mpsc::channel(INBOX);
-            let own_member = Member {
-                node: own.node.clone(),
-                epoch: own.epoch,
-                address: advertise,
-                state: MemberState::Own,
-                inbound: true,
-                outbound: true,
-                version: settings.program_version.clone(),
-            };
-            let sources = match settings.zone {
-                Some(_) => {
-                    broker.enter_zone();
-                    Upstreams::of_zones(broker.clone())
-                }
-                None => Upstreams::new(broker.clone()),
-            };
-            let place = (settings.zone.clone(), settings.domain);
-            let shared = Arc::new(Shared {
-                lives: Lives::open(&own_member, features, place, settings.notices),
-                cluster: settings.cluster.clone(),
-                features,
-                program_version: settings.program_version,
-                keyring: watch::Sender::new(settings.keyring),
-                replacing_keyring: Mutex::default(),
-                advertise: watch::Sender::new(advertise),
-                address_problem: Mutex::default(),
-                endpoints,
-                sources,
-                zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
-                confirmations: watch::Sender::default(),
-                reach_changed: watch::Sender::default(),
-                broker,
-                links: Links::default(),
-                carrying: Carrying::new(&own, advertise, sockets),
-                dial_limits: DialLimits::default(),
-                copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
-                history: settings.history,
-                supervisor,
-                unauthenticated,
-                gossip_inbox,
-                gossip: Mutex::default(),
-                work_streams: settings.work_streams,
-                answerers: Answerers::default(),
-                absences: Absences::default(),
-                clocks: Mutex::default(),
-                members: watch::Sender::new(vec![own_member.clone()]),
-                roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
-                living: CachedMembers::living(),
-                linked: CachedMembers::linked(),
-                member_log: MemberLog::default(),
-                seeds: Mutex::default(),
-                known_members: Mutex::new(known_members),
-                known_changed: watch::Sender::default(),
-                leaves_for_good: AtomicBool::new(false),
-                duplicates: Mutex::default(),
-                reported_duplicates: OnceLock::new(),
-                started: Instant::now(),
-                wakeups: wakeups.clone(),
-                has_joined: AtomicBool::new(has_joined),
-                has_no_seed: AtomicBool::new(false),
-                is_first_to_start: AtomicBool::new(false),
-                newer_epoch: AtomicU64::new(0),
-                own: own.clone(),
-            });
+            let network = (endpoints, advertise, sockets, unauthenticated, wakeups);
+            let shared = Arc::new(new_shared(settings, broker, supervisor, network, gossip_inbox));
             shared.set_address_problem(address_problem);
             let gossip = GossipSettings {
                 own,
                 advertise,
-                cluster: settings.cluster,
-                interval: settings.gossip_interval,
-                wakeups,
+                cluster: shared.cluster.clone(),
+                interval,
+                wakeups: shared.wakeups.clone(),
                 round_trips: reading_links(&shared, Links::shortest_round_trips),
                 may_rest: reading_links(&shared, |links| links.all_have(Feature::Rests)),
             };
@@ -278,7 +219,7 @@ impl Mesh {
             this.shared
                 .supervisor
                 .spawn_forever("absences", this.clone().note_absences());
-            this.shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
+            this.shared.spawn_tasks(Arc::new(gossip), seeds, keeper);
             if let Some(port) = tcp_port {
                 tracing::info!(%address, "carrying for other nodes, on TCP");
                 let accept = carrying::accept(this.shared.clone(), address, port);
@@ -286,6 +227,84 @@ impl Mesh {
             }
             Ok(this)
         })
+    }
+}
+
+/// The sockets of a node, the address that it advertises, and what these sockets share with the mesh.
+type Network = (
+    QuicEndpoints,
+    SocketAddr,
+    Arc<dyn SocketFactory>,
+    Arc<UnauthenticatedPeers>,
+    WakeupSchedule,
+);
+
+/// The state of a node that knows only itself. May block.
+fn new_shared(
+    settings: MeshSettings,
+    broker: Broker,
+    supervisor: Supervisor,
+    (endpoints, advertise, sockets, unauthenticated, wakeups): Network,
+    gossip_inbox: mpsc::Sender<Received>,
+) -> Shared {
+    let (own, features) = (Source::clone(broker.source()), settings.features());
+    let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
+    let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
+    let own_member = member::own_member(&own, advertise, &settings.program_version);
+    let sources = match settings.zone {
+        Some(_) => {
+            broker.enter_zone();
+            Upstreams::of_zones(broker.clone())
+        }
+        None => Upstreams::new(broker.clone()),
+    };
+    let place = (settings.zone.clone(), settings.domain);
+    Shared {
+        lives: Lives::open(&own_member, features, place, settings.notices),
+        cluster: settings.cluster,
+        features,
+        program_version: settings.program_version,
+        keyring: watch::Sender::new(settings.keyring),
+        replacing_keyring: Mutex::default(),
+        advertise: watch::Sender::new(advertise),
+        address_problem: Mutex::default(),
+        endpoints,
+        sources,
+        zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
+        confirmations: watch::Sender::default(),
+        reach_changed: watch::Sender::default(),
+        broker,
+        links: Links::default(),
+        carrying: Carrying::new(&own, advertise, sockets),
+        dial_limits: DialLimits::default(),
+        copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
+        history: settings.history,
+        supervisor,
+        unauthenticated,
+        gossip_inbox,
+        gossip: Mutex::default(),
+        work_streams: settings.work_streams,
+        answerers: Answerers::default(),
+        absences: Absences::default(),
+        clocks: Mutex::default(),
+        members: watch::Sender::new(vec![own_member.clone()]),
+        roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
+        living: CachedMembers::living(),
+        linked: CachedMembers::linked(),
+        member_log: MemberLog::default(),
+        seeds: Mutex::default(),
+        known_members: Mutex::new(known_members),
+        known_changed: watch::Sender::default(),
+        leaves_for_good: AtomicBool::new(false),
+        duplicates: Mutex::default(),
+        reported_duplicates: OnceLock::new(),
+        started: Instant::now(),
+        wakeups,
+        has_joined: AtomicBool::new(has_joined),
+        has_no_seed: AtomicBool::new(false),
+        is_first_to_start: AtomicBool::new(false),
+        newer_epoch: AtomicU64::new(0),
+        own,
     }
 }
 

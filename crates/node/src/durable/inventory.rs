@@ -120,7 +120,7 @@ impl Node {
                 ..Item::new(KeptKind::DeadLetters, &work.group, letters)
             });
         }
-        let (delayed, in_memory) = self.later_messages().count();
+        let (delayed, in_memory) = self.messaging().later.count();
         items.push(Item {
             in_memory,
             ..Item::new(KeptKind::Delayed, "", delayed)

@@ -73,7 +73,7 @@ impl Node {
         Box::pin(async move {
             let Some(mesh) = self.mesh() else { return Ok(()) };
             // A second caller must not end the attempt of the first one.
-            let _turn = self.retiring_turn().acquire().await;
+            let _turn = self.durable().retiring_turn.acquire().await;
             let _attempt = Attempt(mesh);
             if !self.is_alone() {
                 let mut blocking = self.check_retiring();

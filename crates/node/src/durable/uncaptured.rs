@@ -6,15 +6,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::matcher::Matcher;
-use bellwether_broker::{BatchTail, Broker, FeedStore, Stored};
+use bellwether_broker::{BatchTail, FeedStore, Stored};
 use bellwether_mesh::{MemberState, on_disk};
 use bellwether_message::{Envelope, Epoch, Instance, MessageId, Topic};
-use bellwether_store::{Disk, FeedLog, Retention, kept};
+use bellwether_store::{FeedLog, Retention, kept};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -230,33 +228,6 @@ impl Node {
         }
         Ok(())
     }
-}
-
-/// Opens what earlier epochs have kept of the instances in memory, and attaches it to the broker.
-pub(crate) fn open(disk: &Arc<dyn Disk>, data_dir: &Path, broker: &Broker) -> Vec<(Instance, FeedLog)> {
-    let mut logs = Vec::new();
-    for instance in Instance::ALL
-        .into_iter()
-        .filter(|instance| broker.store(*instance).is_none())
-    {
-        let folder = kept::folder(data_dir, instance, &broker.source().node);
-        let log = FeedLog::newest_epoch(&**disk, &folder).and_then(|newest| {
-            let log = newest.map(|_| FeedLog::open(disk.clone(), folder.clone(), broker.source().clone()));
-            log.transpose()
-        });
-        match log {
-            Ok(Some(log)) => {
-                broker.attach_kept(instance, Arc::new(log.clone()));
-                logs.push((instance, log));
-            }
-            Ok(None) => {}
-            Err(err) if err.kind() == io::ErrorKind::NotADirectory => {}
-            Err(err) => {
-                tracing::error!(folder = %folder.display(), %err, "cannot read the messages that were kept for streams: they stay where they are");
-            }
-        }
-    }
-    logs
 }
 
 /// Deletes the kept backlogs once they are not needed any more.

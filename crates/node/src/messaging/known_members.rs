@@ -176,7 +176,7 @@ impl Node {
     pub async fn forget_members(&self) -> io::Result<()> {
         let Some(mesh) = self.mesh() else { return Ok(()) };
         mesh.forget_members(true);
-        match self.members_file() {
+        match self.messaging().members_file.as_ref() {
             Some(file) => file.store(mesh).await.inspect_err(|_| mesh.forget_members(false)),
             None => Ok(()),
         }

@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::elsewhere::MeshLater;
 use self::journal::HostTime;
-use self::keeper::Keeper;
+pub(crate) use self::keeper::Keeper;
 use crate::messaging::publishing::Attempt;
 use crate::node::Node;
 
@@ -222,7 +222,8 @@ impl Node {
         };
         let first_sent = attempt.first_sent;
         let accepted = self
-            .later_messages()
+            .messaging()
+            .later
             .ask(|answer| Request::Add(message, first_sent, share, answer));
         accepted.await.unwrap_or(Err(PublishError::Closed.into()))
     }
@@ -230,7 +231,7 @@ impl Node {
     /// The messages that this node publishes later, the next one first. [`mesh_later`](Self::mesh_later) has the
     /// messages of all nodes.
     pub fn later(&self) -> Vec<LaterMessage> {
-        let schedule = self.later_messages().schedule.lock();
+        let schedule = self.messaging().later.schedule.lock();
         let mut waiting: Vec<LaterMessage> = schedule.all_waiting().cloned().collect();
         waiting.sort_by_key(|message| (message.due, message.id));
         waiting
@@ -242,7 +243,7 @@ impl Node {
     /// # Errors
     /// [`CancelError`]
     pub async fn cancel_later(&self, id: LaterId) -> Result<LaterMessage, CancelError> {
-        let cancelled = self.later_messages().ask(|answer| Request::Cancel(id, answer)).await;
+        let cancelled = self.messaging().later.ask(|answer| Request::Cancel(id, answer)).await;
         cancelled.unwrap_or(Err(CancelError::Closed))
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether_mesh::{ForgetError, Life, MemberLife, Mesh, Parting};
 use bellwether_message::{NodeId, ZoneName};
 
+use crate::hooks;
 use crate::members::Kept;
 use crate::node::Node;
 
@@ -35,7 +36,7 @@ impl Node {
             .mesh()
             .ok_or_else(|| ForgetError::Unknown { node: member.clone() })?;
         mesh.forget(member).await?;
-        Ok(self.report_forgotten(member))
+        Ok(hooks::on_forgotten(self, member))
     }
 
     /// [Forgets](Self::forget) all lasting members of this node's zone that are down, and returns their names. Members that
@@ -52,7 +53,7 @@ impl Node {
         };
         let forgotten = mesh.forget_down().await.into_iter();
         forgotten
-            .map(|member| (member.clone(), self.report_forgotten(&member)))
+            .map(|member| (member.clone(), hooks::on_forgotten(self, &member)))
             .collect()
     }
 
@@ -67,7 +68,7 @@ impl Node {
             .ok_or_else(|| ForgetError::UnknownZone { zone: zone.clone() })?;
         let forgotten = mesh.forget_zone(zone).await?.into_iter();
         Ok(forgotten
-            .map(|member| (member.clone(), self.report_forgotten(&member)))
+            .map(|member| (member.clone(), hooks::on_forgotten(self, &member)))
             .collect())
     }
 

@@ -16,12 +16,12 @@ use bellwether_catalogue::spelling::{canonical_draft, canonical_topic};
 #[doc(inline)]
 pub use bellwether_mesh::Outcome;
 use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, MessageId};
-use bellwether_reporting::ReportingNode;
 
 pub use self::confirmed::{Confirmed, PeerOutcome, PublishConfirmedError};
 pub(crate) use self::elsewhere::Elsewhere;
 pub use self::elsewhere::{Searched, UnderWay};
 pub use self::waiting::PublishWaitingError;
+use crate::hooks;
 use crate::node::Node;
 
 /// A message that was published once.
@@ -182,16 +182,16 @@ impl Node {
             // epoch knows it.
             let _ = draft.to_mut().headers.push(IDEMPOTENCY_KEY, key);
         }
-        ReportingNode::admit_log_entry(self.reporting(), instance, &draft)?;
+        hooks::admit(self, instance, &draft)?;
         let seq = self
             .spans()
             .publish((instance, self.epoch()), &draft, publish)
             .inspect_err(|not_published| {
                 if let NotPublished::Refused(err) = &**not_published {
-                    ReportingNode::on_refused(self.reporting(), instance, &draft, err);
+                    hooks::on_refused(self, instance, &draft, err);
                 }
             })?;
-        ReportingNode::on_published(self.reporting(), instance, &draft, seq);
+        hooks::on_published(self, instance, &draft, seq);
         Ok(seq)
     }
 

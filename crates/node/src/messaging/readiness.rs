@@ -6,6 +6,7 @@ use bellwether_mesh::{Mesh, SeedStatus};
 use bellwether_message::{NodeId, ZoneName};
 use serde::Serialize;
 
+use crate::hooks;
 use crate::node::Node;
 
 /// Maximum number of remembered members that the reason for waiting names.
@@ -54,7 +55,7 @@ impl Node {
                 .mesh()
                 .is_none_or(|mesh| mesh.has_joined() || mesh.is_first_to_start()) =>
             {
-                match self.streams_state().filling() {
+                match hooks::awaited_copy(self) {
                     Some(stream) => format!("its copy of the stream `{stream}`, which is being filled"),
                     None => String::new(),
                 }

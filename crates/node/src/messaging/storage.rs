@@ -18,6 +18,7 @@ use bellwether_store::{CommitThread, Committer, Disk, FeedLog, Next, kept, layou
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::hooks;
 use crate::node::{Node, StartError};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read when a node starts; up to one file more is
@@ -29,14 +30,14 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// The feeds on disk of a running node.
 #[derive(Debug)]
 pub(crate) struct Feeds {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
     pub(crate) cluster: String,
     /// Instances that the configuration keeps in memory.
     in_memory: BTreeSet<Instance>,
     /// Feeds that are not stored yet.
     opened: Vec<(Instance, Committer)>,
-    /// Backlogs that earlier epochs have [kept](uncaptured) of instances in memory.
+    /// Backlogs that earlier epochs have [kept](kept) of instances in memory.
     pub(crate) kept: Vec<(Instance, FeedLog)>,
     threads: Mutex<Vec<CommitThread>>,
     /// For the tasks that store feeds instead of threads, on a disk that never blocks. Set once they are to stop: when
@@ -112,7 +113,7 @@ impl Feeds {
         let is_in_memory =
             |instance: &Instance| broker.store(*instance).is_none() && has_configured_storage(config, *instance);
         let feeds = Self {
-            kept: crate::durable::uncaptured::open(&disk, data_dir, broker),
+            kept: open_kept(&disk, data_dir, broker),
             disk,
             data_dir: data_dir.to_owned(),
             cluster: config.cluster.clone(),
@@ -300,6 +301,33 @@ fn has_configured_storage(config: &Config, instance: Instance) -> bool {
     config.origin(&format!("instances.{instance}.storage")) != Origin::Program
 }
 
+/// Opens what earlier epochs have kept of the instances in memory, and attaches it to the broker.
+fn open_kept(disk: &Arc<dyn Disk>, data_dir: &Path, broker: &Broker) -> Vec<(Instance, FeedLog)> {
+    let mut logs = Vec::new();
+    for instance in Instance::ALL
+        .into_iter()
+        .filter(|instance| broker.store(*instance).is_none())
+    {
+        let folder = kept::folder(data_dir, instance, &broker.source().node);
+        let log = FeedLog::newest_epoch(&**disk, &folder).and_then(|newest| {
+            let log = newest.map(|_| FeedLog::open(disk.clone(), folder.clone(), broker.source().clone()));
+            log.transpose()
+        });
+        match log {
+            Ok(Some(log)) => {
+                broker.attach_kept(instance, Arc::new(log.clone()));
+                logs.push((instance, log));
+            }
+            Ok(None) => {}
+            Err(err) if err.kind() == io::ErrorKind::NotADirectory => {}
+            Err(err) => {
+                tracing::error!(folder = %folder.display(), %err, "cannot read the messages that were kept for streams: they stay where they are");
+            }
+        }
+    }
+    logs
+}
+
 impl Node {
     /// The disk of the [data directory](Self::data_dir), for the parts of a program that keep a state there.
     #[doc(hidden)]
@@ -319,7 +347,7 @@ impl Node {
         let node = self.clone();
         let adding = move || node.feeds().add(instance, node.broker(), node.supervisor());
         bellwether_mesh::on_disk(self.feeds().disk(), adding).await?;
-        self.groups_state().keep_on_disk(instance);
+        hooks::on_kept_on_disk(self, instance);
         Ok(())
     }
 }

@@ -10,13 +10,10 @@ use std::path::{Path, PathBuf};
 
 use bellwether_config::{Config, Origin, host_name};
 use bellwether_message::{Instance, NodeId};
-use bellwether_problems::{Kind, Problem};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{OsDisk, layout, replace_file};
-use serde_json::json;
 
 use crate::directory_lock::is_in_use;
-use crate::node::Node;
 
 /// File in the data directory with a line for each name, the present one last.
 const FILE: &str = "node";
@@ -163,32 +160,6 @@ pub(crate) fn machine() -> Option<String> {
     // systemd writes another text while the host starts for the first time.
     let is_id = id.trim().bytes().all(|digit| digit.is_ascii_hexdigit());
     id.get(..MACHINE_DIGITS).filter(|_| is_id).map(str::to_owned)
-}
-
-/// Raises an alert if something is stored for former names, or ends the alert of an earlier start.
-pub(crate) fn report(node: &Node) {
-    let (own, names) = (
-        node.id(),
-        Vec::from_iter(node.former_names().iter().map(NodeId::as_str)),
-    );
-    for former in &names {
-        // The alert that this node has raised under that name: no other node would end it.
-        let over = Problem::new(Kind::FormerName, former, format!("{former} is now called {own}"));
-        node.keeper().end(over);
-    }
-    let problem = |words| Problem::new(Kind::FormerName, own, words).context(json!({"former_names": names}));
-    if names.is_empty() {
-        return node
-            .keeper()
-            .end(problem(format!("{own} has no data of a former name")));
-    }
-    let words = format!(
-        "{own} does not serve what its data directory has for {}",
-        names.join(", ")
-    );
-    // The node looks only at its start, so it would not know if a person has deleted that data.
-    node.keeper()
-        .hold(problem(words).observed_at(node.broker().timestamp()));
 }
 
 #[cfg(test)]

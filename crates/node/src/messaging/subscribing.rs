@@ -12,7 +12,9 @@ use bellwether_message::{Instance, Pattern, Topic};
 
 use crate::messaging::reach::KnownNodes;
 use crate::messaging::selection::{SearchSelection, SubscribeOptions, select};
-use crate::monitoring::snapshot;
+
+/// Prefix of the topics that nodes use among themselves.
+const RESERVED: &str = "$bw:";
 use crate::node::Node;
 
 impl Node {
@@ -182,7 +184,7 @@ impl Node {
     /// Subscriptions of this node and the interest announced by its peers. `instance` and `topic` narrow the list: to
     /// one instance, and to subscribers that a message on that topic would reach.
     pub fn subscribers(&self, instance: Option<Instance>, topic: Option<&Topic>) -> Vec<Subscriber> {
-        let is_of_mesh = |pattern: &Pattern| pattern.without_queue().as_str().starts_with(snapshot::RESERVED);
+        let is_of_mesh = |pattern: &Pattern| pattern.without_queue().as_str().starts_with(RESERVED);
         let (mut local, mut remote) = (Vec::new(), Vec::new());
         for instance in instance.map_or(Instance::ALL.to_vec(), |instance| vec![instance]) {
             let mut nodes_own = HashSet::new();

@@ -30,9 +30,10 @@ impl Node {
             let mut all = self.streams().list().into_iter();
             all.any(|stream| stream.home == *self.id() || stream.holders.contains(self.id()))
         };
-        self.disk_health()
+        self.messaging()
+            .disk_health
             .trouble()
-            .filter(|_| self.was_writable() || keeps_streams())
+            .filter(|_| self.messaging().was_writable || keeps_streams())
     }
 
     /// What is wrong with the disk, in a few words that begin with "its disk".
@@ -129,12 +130,13 @@ impl DiskAlerts {
         });
         // A node that could not write at its restart has not seen its disk work until a probe succeeds.
         let works = node
-            .disk_health()
+            .messaging()
+            .disk_health
             .trouble()
             .is_none_or(|trouble| !trouble.stops_writes());
         self.has_failed |= !works;
         node.keeper().report(Kind::DiskFailing, failing, |alert| {
-            works && (alert.is_of_this_epoch || node.was_writable() || self.has_failed)
+            works && (alert.is_of_this_epoch || node.messaging().was_writable || self.has_failed)
         });
         let slow = is_slow.then(|| problem(Kind::DiskSlow, format!("the disk of {own} {words}")));
         let has_measured = node.uptime() >= SLOWNESS_FOUND_WITHIN;

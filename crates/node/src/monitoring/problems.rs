@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bellwether_mesh::{Member, MemberState};
 use bellwether_message::views::report::OwnProblem;
 use bellwether_message::{Instance, NodeId, Severity};
-use bellwether_problems::Kind;
 use bellwether_problems::own::{self, Drops};
+use bellwether_problems::{Kind, Problem};
 use bellwether_reporting::alerts::{AlertState, AlertView};
+use serde_json::json;
 
 use crate::monitoring::snapshot::Snapshot;
 use crate::node::Node;
@@ -112,6 +113,32 @@ fn link_problem(other: &Member, with: &NodeId) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// Raises an alert if something is stored for former names, or ends the alert of an earlier start.
+pub(crate) fn report_former_names(node: &Node) {
+    let (own, names) = (
+        node.id(),
+        Vec::from_iter(node.former_names().iter().map(NodeId::as_str)),
+    );
+    for former in &names {
+        // The alert that this node has raised under that name: no other node would end it.
+        let over = Problem::new(Kind::FormerName, former, format!("{former} is now called {own}"));
+        node.keeper().end(over);
+    }
+    let problem = |words| Problem::new(Kind::FormerName, own, words).context(json!({"former_names": names}));
+    if names.is_empty() {
+        return node
+            .keeper()
+            .end(problem(format!("{own} has no data of a former name")));
+    }
+    let words = format!(
+        "{own} does not serve what its data directory has for {}",
+        names.join(", ")
+    );
+    // The node looks only at its start, so it would not know if a person has deleted that data.
+    node.keeper()
+        .hold(problem(words).observed_at(node.broker().timestamp()));
 }
 
 #[cfg(test)]

@@ -14,8 +14,6 @@ use crate::node::Node;
 
 /// Topic of all snapshots, on the instance `diagnostics`. A node publishes its own on `$bw:snapshot:<node>`.
 pub const SNAPSHOTS: &str = "$bw:snapshot";
-/// Prefix of the topics that nodes use among themselves.
-pub(crate) const RESERVED: &str = "$bw:";
 
 /// Event tag of the snapshot messages.
 const EVENT: &str = "node_snapshot";
@@ -96,7 +94,7 @@ impl Node {
             zone: self.zone_of(self.id()),
             other_zones: self.other_zones(),
             without_zone: self.mesh().map(Mesh::members_without_zone).unwrap_or_default(),
-            nats_own_subjects: self.nats_own_subjects(),
+            nats_own_subjects: self.monitoring().nats_own_subjects,
             links: self.links().into_iter().map(link_row).collect(),
             instances: self
                 .instances()

@@ -1,8 +1,10 @@
 //! Stopping a node, and the reasons for it.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bellwether_config::Config;
+use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, Mesh, Parting};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId};
@@ -30,6 +32,28 @@ const SAVE_AFTER: Duration = Duration::from_secs(1);
 
 /// Work that a program finishes once its node refuses publishes, up to the given time.
 type LastWork<'a> = Box<dyn FnOnce(Instant) -> BoxFuture<'a, ()> + Send + 'a>;
+
+/// The settings and the results of a stop.
+#[derive(Debug, Default)]
+pub(super) struct StopState {
+    /// Both in milliseconds; they change when a new configuration is [applied](Node::take_over).
+    drain_timeout: AtomicU64,
+    copy_timeout: AtomicU64,
+    /// See [`Node::lost_at_stop`].
+    lost_at_stop: AtomicU64,
+    /// See [`Node::left_behind`].
+    left_behind: Mutex<Vec<Kept>>,
+    /// See [`Node::copies_cut_short`].
+    copies_cut_short: Mutex<Vec<StreamName>>,
+}
+
+impl StopState {
+    pub(super) fn take_timeouts(&self, config: &Config) {
+        let [drain, copy] = [config.drain_timeout, config.copy_timeout].map(|it| it.as_millis() as u64);
+        self.drain_timeout.store(drain, Ordering::Relaxed);
+        self.copy_timeout.store(copy, Ordering::Relaxed);
+    }
+}
 
 /// How a node stops.
 #[derive(Clone, Copy)]
@@ -102,19 +126,19 @@ impl Node {
                 let _done = streams_done.clone().drop_guard();
                 let for_copies = plan.for_copies.unwrap_or_default();
                 match plan.keeps_waiting {
-                    true => inner.streams.before_stop(plan.first_half(), for_copies).await,
+                    true => self.streams_state().before_stop(plan.first_half(), for_copies).await,
                     false => Default::default(),
                 }
             };
             let work = self.finish_work(plan, last_work, &streams_done);
             let ((stranded, cut_short), (uncaptured, is_saved)) = tokio::join!(streams, work);
             if plan.keeps_waiting {
-                *inner.copies_cut_short.lock() = plan.for_copies.map_or_else(Vec::new, |_| cut_short);
+                *inner.stop.copies_cut_short.lock() = plan.for_copies.map_or_else(Vec::new, |_| cut_short);
                 let stranded = stranded.into_iter().map(Kept::from).collect();
                 self.account(plan, stranded, self.work_with(&uncaptured)).await;
             }
-            inner.broker.refuse_publishes_in(Instance::Alerts);
-            inner.streams.stop().await;
+            self.broker().refuse_publishes_in(Instance::Alerts);
+            self.streams_state().stop().await;
             let unconfirmed = self.end_feeds(plan).await;
             self.close(plan, if is_saved { Vec::new() } else { uncaptured }).await;
             Stopped { unconfirmed }
@@ -123,10 +147,10 @@ impl Node {
 
     fn plan(&self, hurries: bool) -> Plan {
         let inner = &self.inner;
-        let [drain, copy] =
-            [&inner.drain_timeout, &inner.copy_timeout].map(|ms| Duration::from_millis(ms.load(Ordering::Relaxed)));
+        let [drain, copy] = [&inner.stop.drain_timeout, &inner.stop.copy_timeout]
+            .map(|ms| Duration::from_millis(ms.load(Ordering::Relaxed)));
         let starts_again = self.newer_epoch().is_some();
-        let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
+        let keeps_waiting = !starts_again && !self.supervisor().is_stopping();
         let mesh = self.mesh().filter(|_| keeps_waiting);
         let is_for_good = mesh.is_some_and(|mesh| mesh.leaves_for_good() || mesh.is_ephemeral(self.id()));
         Plan {
@@ -141,9 +165,9 @@ impl Node {
 
     /// Tells the members of the stop, and refuses new messages.
     async fn refuse_publishes(&self, plan: Plan) {
-        let inner = &self.inner;
+        let bus = self.messaging();
         // While its links are still up.
-        inner.mesh.iter().for_each(Mesh::note_members);
+        bus.mesh.iter().for_each(Mesh::note_members);
         let mesh = self.mesh().filter(|_| plan.keeps_waiting);
         let parting = if plan.is_for_good {
             Parting::Retired
@@ -151,16 +175,16 @@ impl Node {
             Parting::Stops
         };
         let announced = mesh.map(|mesh| mesh.announce_parting(parting, None));
-        ReportingNode::report_stop(&inner.reporting);
+        ReportingNode::report_stop(self.reporting());
         // Clients are refused at once. The node itself has one more message for its witnesses, and perhaps an alert.
         let is_open =
             |other: &Instance| *other == Instance::Security || (*other == Instance::Alerts && plan.is_for_good);
         let others = Instance::ALL.into_iter().filter(|other| !is_open(other));
-        others.for_each(|other| inner.broker.refuse_publishes_in(other));
+        others.for_each(|other| self.broker().refuse_publishes_in(other));
         if !plan.starts_again {
-            inner.witness.publish_last().await;
+            bus.witness.publish_last().await;
         }
-        inner.broker.refuse_publishes_in(Instance::Security);
+        self.broker().refuse_publishes_in(Instance::Security);
         if let Some(announced) = announced {
             let services = self.services();
             let told = async { tokio::join!(announced, services.hand_over_card()) };
@@ -188,7 +212,7 @@ impl Node {
                 // A home that answers too late may cost an alert, so it gets this time however long the rest has taken.
                 self.uncaptured_at_stop(plan, plan.within / 2).await
             };
-            tokio::join!(self.inner.groups.drain(plan.for_answers()), asking).1
+            tokio::join!(self.groups_state().drain(plan.for_answers()), asking).1
         };
         let saving = async {
             plan.keeps_waiting
@@ -202,9 +226,9 @@ impl Node {
     /// Writes all that a kill would cost, while the links deliver the last messages. Returns whether the messages that streams
     /// may lack are saved. The end of the stop tries again with these and with jobs, and counts what is lost.
     async fn save_early(&self, plan: Plan) -> bool {
-        self.inner.groups.keep_waiting().await;
+        self.groups_state().keep_waiting().await;
         self.store_messages(plan, plan.within / 2).await;
-        self.inner.clean_stops.close(&self.inner.broker).await;
+        self.messaging().clean_stops.close(self.broker()).await;
         let uncaptured = self.uncaptured_at_stop(plan, SAVE_AFTER).await;
         let inventory = self.inventory(self.work_with(&uncaptured), true);
         let is_saved = self.keep_uncaptured(uncaptured).await == 0;
@@ -242,7 +266,7 @@ impl Node {
                 false => tracing::info!(left = words, "the node stops"),
             }
         }
-        *self.inner.left_behind.lock() = left;
+        *self.inner.stop.left_behind.lock() = left;
         let mut inventory = self.inventory(work, true);
         if plan.is_for_good && !self.is_alone() {
             raise_work_lost(self, Loss::Left, &inventory);
@@ -256,8 +280,8 @@ impl Node {
 
     /// Ends the feeds on disk, and writes the delayed messages. Only the first call does anything.
     async fn store_messages(&self, plan: Plan, within: Duration) {
-        self.inner.feeds.stop(within).await;
-        self.add_lost(self.inner.later.stop(plan.keeps_others()).await);
+        self.feeds().stop(within).await;
+        self.add_lost(self.messaging().later.stop(plan.keeps_others()).await);
     }
 
     /// Returns the peers that have not confirmed the feeds.
@@ -287,52 +311,52 @@ impl Node {
 
     /// Ends the subscriptions and tasks, and closes the files.
     async fn close(&self, plan: Plan, uncaptured: Vec<Uncaptured>) {
-        let (inner, is_first) = (&self.inner, !self.inner.supervisor.is_stopping());
-        ReportingNode::end(&inner.reporting);
+        let (bus, is_first) = (self.messaging(), !self.supervisor().is_stopping());
+        ReportingNode::end(self.reporting());
         match plan.starts_again {
-            true => inner.broker.interrupt_subscriptions(),
-            false => inner.broker.end_subscriptions(),
+            true => self.broker().interrupt_subscriptions(),
+            false => self.broker().end_subscriptions(),
         }
-        inner.supervisor.stop().await;
-        if let (Some(file), Some(mesh), true) = (&inner.members_file, &inner.mesh, plan.keeps_waiting) {
+        self.supervisor().stop().await;
+        if let (Some(file), Some(mesh), true) = (&bus.members_file, &bus.mesh, plan.keeps_waiting) {
             file.close(mesh).await;
         }
-        if let Some(mesh) = &inner.mesh {
+        if let Some(mesh) = &bus.mesh {
             mesh.close_notices().await;
         }
-        ReportingNode::close(&inner.reporting).await;
-        inner.event_types.stop().await;
+        ReportingNode::close(self.reporting()).await;
+        bus.event_types.stop().await;
         self.add_lost(self.keep_uncaptured(uncaptured).await);
-        self.add_lost(inner.groups.close(plan.keeps_waiting).await);
+        self.add_lost(self.groups_state().close(plan.keeps_waiting).await);
         if plan.keeps_waiting {
-            inner.clean_stops.close(&inner.broker).await;
+            bus.clean_stops.close(self.broker()).await;
         }
         if is_first {
-            inner.inventories.close().await;
+            self.inventories().close().await;
         }
-        drop(inner.lock.lock().take());
+        drop(bus.lock.lock().take());
     }
 
     fn add_lost(&self, messages: u64) {
-        self.inner.lost_at_stop.fetch_add(messages, Ordering::Relaxed);
+        self.inner.stop.lost_at_stop.fetch_add(messages, Ordering::Relaxed);
     }
 
     /// After a stop: the streams that cannot be used until this node is back, and the work that waits for it. After a stop for
     /// good: all that the node has taken along.
     pub fn left_behind(&self) -> Vec<Kept> {
-        self.inner.left_behind.lock().clone()
+        self.inner.stop.left_behind.lock().clone()
     }
 
     /// After a [`shutdown`](Self::shutdown): the streams that needed this node, and whose copy at a node that stays was not
     /// complete in time.
     pub fn copies_cut_short(&self) -> Vec<StreamName> {
-        self.inner.copies_cut_short.lock().clone()
+        self.inner.stop.copies_cut_short.lock().clone()
     }
 
     /// Number of waiting messages in memory that a stop could not write to the data directory, at most. The log has the
     /// cause.
     pub fn lost_at_stop(&self) -> u64 {
-        self.inner.lost_at_stop.load(Ordering::Relaxed)
+        self.inner.stop.lost_at_stop.load(Ordering::Relaxed)
     }
 
     /// Peers that have not confirmed all of this node's messages during a [`shutdown`](Self::shutdown). Before a
@@ -344,10 +368,10 @@ impl Node {
     /// Waits until the node can no longer run, and returns the reason: one of its tasks has ended unexpectedly, or
     /// peers refuse it because a newer epoch of this node exists. The caller should then shut down. Cancel safe.
     pub async fn failed(&self) -> String {
-        let reason = self.inner.supervisor.failed().await;
+        let reason = self.supervisor().failed().await;
         if let Some(newer) = self.mesh().and_then(Mesh::newer_epoch) {
             // The next epoch must exceed the epoch that peers know, whatever the clock shows.
-            let raised = epoch_file::raise(&self.inner.data_dir, newer);
+            let raised = epoch_file::raise(&self.messaging().data_dir, newer);
             if let Err(err) = raised {
                 tracing::warn!(err = &err as &dyn std::error::Error, "cannot raise this node's epoch");
             }

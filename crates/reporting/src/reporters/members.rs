@@ -243,15 +243,7 @@ impl Reporter {
                     self.watch.dismiss_failure(&member);
                     continue;
                 }
-                Event::Heartbeat => {
-                    if has_found_all {
-                        self.check_unreported(node, mesh);
-                    }
-                    self.check_failures(node, mesh);
-                    self.check_pages(node, mesh);
-                    note_retired(node, mesh);
-                    self.watch.tick(self.now())
-                }
+                Event::Heartbeat => self.on_heartbeat(node, mesh, has_found_all),
                 Event::Turn => self.watch.tick(self.now()),
             };
             self.publish(node, effects);
@@ -259,6 +251,16 @@ impl Reporter {
                 self.follow_side(node, mesh);
             }
         }
+    }
+
+    fn on_heartbeat(&mut self, node: &ReportersPart, mesh: &Mesh, has_found_all: bool) -> Vec<Effect> {
+        if has_found_all {
+            self.check_unreported(node, mesh);
+        }
+        self.check_failures(node, mesh);
+        self.check_pages(node, mesh);
+        note_retired(node, mesh);
+        self.watch.tick(self.now())
     }
 
     fn ask_about_losses(&mut self, mesh: &Mesh, before: &[ObservedMember], view: &[ObservedMember]) {

@@ -1,9 +1,10 @@
-//! Checks the order of the folders of `streams` and `reporting`, and the size of types and functions. The compiler guards an
-//! order only between crates. The checks read the text, and rely on the layout that `rustfmt` gives it.
+//! Checks that the bus stands alone, the order of the folders of `streams` and `reporting`, and the size of types and functions.
+//! The compiler guards an order only between crates.
+//! The checks read the text, and rely on the layout that `rustfmt` gives it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{read_dir, read_to_string};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The folders of `streams/src`, from the top. Each uses only those after it.
 const STREAMS: [&str; 12] = [
@@ -38,6 +39,8 @@ const REPORTING: [&str; 15] = [
     "systemctl",
     "rules",
 ];
+/// The crates of durable work and of monitoring.
+const ON_THE_BUS: [&str; 6] = ["streams", "work", "processes", "reporting", "problems", "outside"];
 /// A type with more methods has two jobs.
 const MAX_METHODS: usize = 50;
 const MAX_FUNCTION_LINES: usize = 100;
@@ -75,11 +78,14 @@ impl Source {
     }
 }
 
+fn crates() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates")
+}
+
 fn sources(name: &str) -> Vec<Source> {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates");
     let mut found = Vec::new();
-    add_sources(&crates.join(name).join("src"), &[], &mut found);
-    assert!(found.len() > 20, "too few files in {name}");
+    add_sources(&crates().join(name).join("src"), &[], &mut found);
+    assert!(!found.is_empty(), "no files in {name}");
     found
 }
 
@@ -121,6 +127,81 @@ fn implemented(line: &str) -> Option<&str> {
     let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
     let path = rest.strip_prefix(' ').or_else(|| Some(rest.split_once("> ")?.1))?;
     path.split('<').next()?.rsplit("::").next().map(identifier)
+}
+
+#[test]
+fn no_crate_of_the_bus_depends_on_durable_work_or_monitoring() {
+    let (mut bus, mut waiting) = (BTreeSet::new(), vec!["mesh".to_owned(), "event-types".to_owned()]);
+    while let Some(name) = waiting.pop() {
+        let manifest = read_to_string(crates().join(&name).join("Cargo.toml")).unwrap();
+        for used in manifest.lines().filter_map(|line| line.strip_prefix("bellwether")) {
+            let used = used.split([' ', '.']).next().unwrap().trim_start_matches('-');
+            assert!(
+                !used.is_empty() && !ON_THE_BUS.contains(&used),
+                "{name} uses bellwether-{used}"
+            );
+            waiting.extend(bus.insert(used.to_owned()).then(|| used.to_owned()));
+        }
+    }
+    assert!(bus.contains("broker") && bus.contains("text"), "{bus:?}");
+}
+
+/// The methods that some files give to a type.
+fn methods_of<'a>(name: &str, sources: impl Iterator<Item = &'a Source>) -> BTreeSet<&'a str> {
+    let blocks = sources.flat_map(|source| {
+        let begins = (0..source.lines.len()).filter(|index| implemented(&source.lines[*index]) == Some(name));
+        begins.flat_map(|index| source.item(index))
+    });
+    blocks.filter_map(|line| declared(line, "fn")).collect()
+}
+
+#[test]
+fn the_bus_of_a_node_reaches_the_other_parts_only_through_hooks() {
+    let (node, reporting) = (sources("node"), sources("reporting"));
+    let is_above = |source: &&Source| ["durable", "monitoring"].contains(&source.folder());
+    // A node also has the methods of its reports, by `Deref`.
+    let above = &methods_of("Node", node.iter().filter(is_above)) | &methods_of("ReportingNode", reporting.iter());
+    let above = &above - &methods_of("Node", node.iter().filter(|source| !is_above(source)));
+    assert!(above.contains("groups_state") && above.contains("keeper"), "{above:?}");
+    let mut words = Vec::from_iter(ON_THE_BUS.map(|name| format!("bellwether_{name}")));
+    words.extend(["durable", "monitoring"].map(|part| format!(".{part}()")));
+    let modules = [
+        "durable",
+        "monitoring",
+        "backup",
+        "streams",
+        "work",
+        "processes",
+        "alerts",
+    ];
+    words.extend(modules.map(|module| format!("crate::{module}")));
+    let mut wrong = Vec::new();
+    for source in node.iter().filter(|source| source.folder() == "messaging") {
+        // A call may go on in the next line.
+        let text = String::from_iter(source.lines.iter().map(|line| line.trim()));
+        let calls = above
+            .iter()
+            .flat_map(|method| ["self", "node"].map(|of| format!("{of}.{method}(")));
+        let is_own = |word: &String| {
+            word.strip_prefix("self.")
+                .is_some_and(|call| text.contains(&format!("fn {call}")))
+        };
+        let used = calls
+            .chain(words.clone())
+            .filter(|word| text.contains(word) && !is_own(word));
+        wrong.extend(used.map(|word| format!("{}: {word}", source.module.join("/"))));
+    }
+    assert!(wrong.is_empty(), "call a function of `hooks.rs` instead: {wrong:#?}");
+    assert!(places_with("node", "hooks", &["fn "]).len() <= 10);
+}
+
+#[test]
+fn of_the_gateways_messaging_only_the_socket_names_durable_work() {
+    let words = ["durable", "::work::", "::streams::", "::processes::", "Job", "Worker"];
+    let mut places = places_with("gateway", "messaging", &words);
+    assert!(!places.is_empty(), "the socket has jobs");
+    places.retain(|place| !place.starts_with("messaging/socket"));
+    assert!(places.is_empty(), "{places:#?}");
 }
 
 #[test]
@@ -239,9 +320,11 @@ fn types_of_subscriptions_have_few_methods() {
 }
 
 #[test]
-fn functions_of_streams_and_nats_are_short() {
+fn functions_are_short() {
     let mut long = Vec::new();
-    for name in ["streams", "nats"] {
+    let folders = read_dir(crates()).unwrap().map(|entry| entry.unwrap().path());
+    for folder in folders.filter(|folder| folder.join("Cargo.toml").exists()) {
+        let name = folder.file_name().unwrap().to_str().unwrap();
         for source in sources(name) {
             for (index, line) in source.lines.iter().enumerate() {
                 let lines = declared(line, "fn").map_or(0, |_| source.item(index).len());

@@ -83,7 +83,7 @@ impl Node {
     pub async fn mesh_later(&self, publisher: Option<&str>) -> MeshLater {
         let question = Question::List(publisher.map(str::to_owned));
         let mut all = MeshLater::default();
-        let own = self.later_messages().answer(self.id(), question.clone()).await;
+        let own = self.messaging().later.answer(self.id(), question.clone()).await;
         all.add(own.unwrap_or_default());
         let (answers, missing) = self.ask_others(&question, |_| true).all().await;
         all.missing.extend(missing.into_keys());
@@ -102,7 +102,7 @@ impl Node {
     /// # Errors
     /// [`CancelError::Unknown`] or [`CancelError::Away`].
     pub async fn find_later(&self, id: LaterId) -> Result<WaitingMessage, CancelError> {
-        if let Some(message) = self.later_messages().schedule.lock().waiting(id) {
+        if let Some(message) = self.messaging().later.schedule.lock().waiting(id) {
             return Ok(view(message, self.id()));
         }
         // Unless its node was restarted since, a member has the epoch in the id.

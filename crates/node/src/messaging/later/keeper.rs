@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 use super::journal::HostTime;
 use super::{AcceptedLater, CancelError, LaterError, REQUESTS, Request, Share, journal};
+use crate::hooks;
 use crate::messaging::publishing::Attempt;
 use crate::node::Node;
 
@@ -131,7 +132,7 @@ impl Keeper {
                         }
                         // If an answer cannot be sent, its publisher is gone.
                         Ok((accepted, _)) => {
-                            node.inventories().on_delayed();
+                            hooks::on_delayed(node);
                             drop(answer.send(Ok(accepted)));
                         }
                         Err(err) => drop(answer.send(Err(err))),

@@ -106,7 +106,7 @@ impl Node {
         let (Some(mesh), Some(key)) = (self.mesh(), attempt.key_of(draft)) else {
             return Ok(Searched::New(UnderWay(None)));
         };
-        let attempts = &self.elsewhere().attempts;
+        let attempts = &self.messaging().elsewhere.attempts;
         if is_first && attempts.lock().has_none_of_others() {
             return Ok(Searched::New(UnderWay(None)));
         }
@@ -196,7 +196,7 @@ impl Node {
 
     /// Adds something to the next question, and has it sent.
     fn send_to_others(&self, add: impl FnOnce(&mut Question, &mut Vec<oneshot::Sender<Answers>>)) {
-        let mut waiting = self.elsewhere().waiting.lock();
+        let mut waiting = self.messaging().elsewhere.waiting.lock();
         let (question, senders) = &mut *waiting;
         let is_first = question.messages.is_empty() && question.withdrawn.is_empty();
         add(question, senders);
@@ -210,7 +210,7 @@ impl Node {
 
 /// Sends everything that waits to the other nodes, and passes on their answers.
 async fn send_question(node: Node) {
-    let (question, senders) = std::mem::take(&mut *node.elsewhere().waiting.lock());
+    let (question, senders) = std::mem::take(&mut *node.messaging().elsewhere.waiting.lock());
     let publisher = Publisher {
         node: node.id().clone(),
         epoch: node.epoch(),
@@ -312,14 +312,18 @@ fn knows_earlier_epochs(broker: &Broker, message: &MessageKey, uptime: Duration)
 impl Drop for UnderWay {
     fn drop(&mut self) {
         let Some((node, message)) = self.0.take() else { return };
-        node.elsewhere().attempts.lock().end(&message);
+        node.messaging().elsewhere.attempts.lock().end(&message);
         let MessageKey { instance, topic, key } = &message;
         let (key, first_sent) = (Some(key.as_str()), None);
         let published = node
             .broker()
             .published_before(*instance, topic, Attempt { key, first_sent });
         let is_known = matches!(published, Ok(Some(_)))
-            || node.later_messages().with_key(*instance, topic, &message.key).is_some();
+            || node
+                .messaging()
+                .later
+                .with_key(*instance, topic, &message.key)
+                .is_some();
         // It may be dropped on any thread. Outside of a runtime, nothing can be sent, and the others forget it later.
         if !is_known && Handle::try_current().is_ok() {
             node.send_to_others(|question, _| question.withdrawn.push(message));

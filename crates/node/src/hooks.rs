@@ -1,0 +1,42 @@
+//! All that the bus tells or asks durable work and monitoring. No file in `messaging` names them otherwise.
+
+use bellwether_broker::PublishError;
+use bellwether_message::{Draft, Instance, NodeId};
+use bellwether_reporting::ReportingNode;
+use bellwether_streams::StreamName;
+
+use crate::members::Kept;
+use crate::node::Node;
+
+/// Refuses a log entry that the log filters leave out.
+pub(crate) fn admit(node: &Node, instance: Instance, draft: &Draft) -> Result<(), PublishError> {
+    ReportingNode::admit_log_entry(node.reporting(), instance, draft)
+}
+
+pub(crate) fn on_refused(node: &Node, instance: Instance, draft: &Draft, err: &PublishError) {
+    ReportingNode::on_refused(node.reporting(), instance, draft, err);
+}
+
+pub(crate) fn on_published(node: &Node, instance: Instance, draft: &Draft, seq: u64) {
+    ReportingNode::on_published(node.reporting(), instance, draft, seq);
+}
+
+/// A delayed message waits in memory, where a crash would lose it.
+pub(crate) fn on_delayed(node: &Node) {
+    node.inventories().on_delayed();
+}
+
+/// An instance that was kept in memory is on disk from now on.
+pub(crate) fn on_kept_on_disk(node: &Node, instance: Instance) {
+    node.groups_state().keep_on_disk(instance);
+}
+
+/// Returns the work that only the forgotten member had.
+pub(crate) fn on_forgotten(node: &Node, member: &NodeId) -> Vec<Kept> {
+    node.report_forgotten(member)
+}
+
+/// A stream whose copy has to be filled before the node is ready.
+pub(crate) fn awaited_copy(node: &Node) -> Option<StreamName> {
+    node.streams_state().filling()
+}
