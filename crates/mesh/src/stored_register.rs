@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::blocking::on_disk;
 use crate::records::agreement::Parts;
 use crate::records::register::{Record, Register};
 
@@ -35,7 +36,19 @@ pub trait RegisterState: Send + Sync + 'static {
     fn register_mut(&mut self) -> &mut Register;
 
     /// Adds records from another node or from the disk. Returns whether any was new.
-    fn learn(&mut self, records: Vec<Record>) -> bool;
+    fn learn(&mut self, records: Vec<Record>) -> bool {
+        let before = self.register().changes();
+        for record in records {
+            let key = record.key.clone();
+            if self.register_mut().learn(record) {
+                self.on_changed(&key);
+            }
+        }
+        self.register().changes() != before
+    }
+
+    /// Reads the new value of a key.
+    fn on_changed(&mut self, _key: &str) {}
 }
 
 /// A register with its lock and its journal.
@@ -186,6 +199,20 @@ impl<S: RegisterState> StoredRegister<S> {
             Ok((last, Some(problem))) if *last < change => Err(problem.clone()),
             _ => Ok(()),
         }
+    }
+
+    /// Stores the last changes, and closes the journal. With `deletes`, its files are removed then.
+    ///
+    /// # Errors
+    /// As for [`store`](Self::store), or the files cannot be removed.
+    pub async fn finish(self: &Arc<Self>, deletes: bool) -> io::Result<()> {
+        let (stored, this) = (self.store().await, self.clone());
+        let close = move || {
+            this.close();
+            let open = || Journal::open_if_there(this.disk.clone(), this.folder.clone(), S::JOURNAL, |_| Some(()));
+            if deletes { open()?.0.delete() } else { stored }
+        };
+        on_disk(&*self.disk, close).await
     }
 
     /// Closes the journal, so that nothing more is written. Blocks while a write is under way.

@@ -1,12 +1,10 @@
 //! Names of work groups.
 
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::string_conversions;
+use crate::{checked_text, string_conversions};
 
 /// Maximum length of a group's name in bytes.
 pub const MAX_GROUP_NAME_BYTES: usize = 64;
@@ -42,20 +40,7 @@ impl GroupName {
     }
 }
 
-impl fmt::Display for GroupName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
-impl FromStr for GroupName {
-    type Err = GroupNameError;
-
-    fn from_str(text: &str) -> Result<Self, GroupNameError> {
-        Self::new(text)
-    }
-}
-
+checked_text!(GroupName, GroupNameError);
 string_conversions!(GroupName);
 
 /// Why text is not the name of a work group.

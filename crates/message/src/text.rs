@@ -76,10 +76,11 @@ macro_rules! string_conversions {
     };
 }
 
-/// Implements the conversions of a checked `struct $type(Arc<str>)` that has `new(&str) -> Result<Self, $error>` and
-/// `as_str`. Its `Hash`, `Eq` and `Ord` must be derived: `Borrow<str>` promises that they behave as for `str`.
-macro_rules! text_newtype {
-    ($type:ident, $error:ident, $expected:literal) => {
+/// Implements `Display` and `FromStr` for a type that has `new(&str) -> Result<Self, $error>` and `as_str`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! checked_text {
+    ($type:ident, $error:ident) => {
         impl std::fmt::Display for $type {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.pad(self.as_str())
@@ -93,6 +94,14 @@ macro_rules! text_newtype {
                 Self::new(text)
             }
         }
+    };
+}
+
+/// Implements the conversions of a checked `struct $type(Arc<str>)` that has `new(&str) -> Result<Self, $error>` and
+/// `as_str`. Its `Hash`, `Eq` and `Ord` must be derived: `Borrow<str>` promises that they behave as for `str`.
+macro_rules! text_newtype {
+    ($type:ident, $error:ident, $expected:literal) => {
+        $crate::checked_text!($type, $error);
 
         impl TryFrom<&str> for $type {
             type Error = $error;

@@ -141,10 +141,7 @@ impl Shared {
         }
         self.state.notify();
         if let Some(mesh) = self.node.mesh() {
-            let mut parts = mesh.parts();
-            parts.add(State::LIST, records);
-            // Only a statement needs the digest, which takes a pass over all records.
-            mesh.publish_parts(self, &parts.finish(None, 0));
+            mesh.publish_changed(self, State::LIST, records);
         }
     }
 

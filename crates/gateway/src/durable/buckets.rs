@@ -27,7 +27,7 @@ use crate::durable::streams::{HomeQuery, changes_of, parse_limits, returns_defau
 use crate::http::body::{parse_optional, read_within};
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameters, query_flag};
-use crate::http::response::{json, push_list};
+use crate::http::response::{json, json_of_set, push_list};
 use crate::messaging::idempotency::request_key;
 use crate::messaging::message_line::MessageFields;
 use crate::messaging::publish::content_type;
@@ -233,11 +233,7 @@ pub(crate) async fn put(
     if !changed.is_empty() {
         view["changed"] = changed.into();
     }
-    let mut response = json(&view);
-    if is_new {
-        *response.status_mut() = StatusCode::CREATED;
-    }
-    Ok(response)
+    Ok(json_of_set(is_new, &view))
 }
 
 /// The settings of a bucket's stream, with the name that the bucket has for its history.

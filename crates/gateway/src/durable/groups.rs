@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::audit::Change;
 use bellwether::streams::StreamSettings;
@@ -23,7 +22,7 @@ use crate::durable::streams;
 use crate::durable::work::parse_wait;
 use crate::http::body::read_json;
 use crate::http::request::{Call, InPath, path_parameters};
-use crate::http::response::json;
+use crate::http::response::{json, json_of_set};
 use crate::routes::list_routes;
 
 /// Maximum size of a group's settings: 256 patterns of 240 bytes, escaped.
@@ -207,11 +206,7 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         &json!(api.node.group(&name)),
     ));
     let view = GroupView::find(&api.node, &name).await?;
-    let mut response = json(&GroupView { warning, ..view });
-    if is_new {
-        *response.status_mut() = StatusCode::CREATED;
-    }
-    Ok(response)
+    Ok(json_of_set(is_new, &GroupView { warning, ..view }))
 }
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::audit::{Change, changed_fields};
 use bellwether::processes::{
@@ -24,7 +23,7 @@ use crate::durable::work::parse_wait;
 use crate::http::body::read_json;
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameters, query_flag};
-use crate::http::response::json;
+use crate::http::response::{json, json_of_set};
 use crate::routes::list_routes;
 
 /// Maximum size of a definition: 32 steps with 64 pauses each, and much space between.
@@ -229,15 +228,14 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     tracing::info!(process = %name, by = client.name(), is_new, "a client has set a process");
     client.audit(Change::between(PROCESS, name.as_str(), &before, &after));
     let view = ProcessView::of(api.node.clone(), info).await;
-    let mut response = json(&ProcessView {
-        warning,
-        changed,
-        ..view
-    });
-    if is_new {
-        *response.status_mut() = StatusCode::CREATED;
-    }
-    Ok(response)
+    Ok(json_of_set(
+        is_new,
+        &ProcessView {
+            warning,
+            changed,
+            ..view
+        },
+    ))
 }
 
 #[derive(Debug, Deserialize)]

@@ -6,7 +6,6 @@ pub(crate) mod messages;
 use std::fmt;
 
 use axum::body::Body;
-use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::Pattern;
 use bellwether::audit::{Change, changed_fields};
@@ -27,7 +26,7 @@ use crate::api::Api;
 use crate::http::body::read_json;
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameters, query_flag};
-use crate::http::response::json;
+use crate::http::response::{json, json_of_set};
 use crate::messaging::patterns::parse_pattern;
 use crate::routes::list_routes;
 
@@ -323,15 +322,14 @@ pub(crate) async fn put(
     tracing::info!(stream = %name, by = client.name(), is_new, "a client has set a stream");
     client.audit(change);
     let view = StreamView::of(&streams, api.node.streams().find(&name).await?).await;
-    let mut response = json(&StreamView {
-        warning,
-        changed,
-        ..view
-    });
-    if is_new {
-        *response.status_mut() = StatusCode::CREATED;
-    }
-    Ok(response)
+    Ok(json_of_set(
+        is_new,
+        &StreamView {
+            warning,
+            changed,
+            ..view
+        },
+    ))
 }
 
 #[derive(Debug, Deserialize)]

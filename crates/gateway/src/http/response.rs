@@ -1,6 +1,6 @@
 //! Responses in JSON.
 
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal};
 use serde::Serialize;
@@ -14,6 +14,11 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
         Ok(body) => ([(header::CONTENT_TYPE, "application/json")], body).into_response(),
         Err(err) => Refusal::new(Reason::Internal, format!("cannot serialize the answer: {err}")).into_response(),
     }
+}
+
+/// The answer to a request that has set a definition: 201 if that is new.
+pub(crate) fn json_of_set(is_new: bool, value: &impl Serialize) -> Response {
+    (if is_new { StatusCode::CREATED } else { StatusCode::OK }, json(value)).into_response()
 }
 
 /// A JSON response with a list, to which `write` appends one item after the other.
@@ -44,6 +49,6 @@ pub(crate) async fn large_json<T: Serialize>(build: impl FnOnce() -> T + Send + 
         let _turn = turn;
         json(&build())
     });
-    let failed = |_| axum::http::StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    let failed = |_| StatusCode::INTERNAL_SERVER_ERROR.into_response();
     building.await.unwrap_or_else(failed)
 }

@@ -18,8 +18,8 @@ use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::life::{Life, MemberLife, Notice, Notices, Parting, Registrar, Traits};
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::zones::{Roll, Rolls};
+use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Disk, Journal};
 use quinn::Connection;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
@@ -28,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::absent::Absentee;
 pub use self::parting::ForgetError;
 use self::undialable::Undialable;
-use crate::blocking::on_disk;
 use crate::mesh::Mesh;
 use crate::network::identity::{certified_domain, certified_features};
 use crate::records::agreement::{Part, Parts, SharedRecords};
@@ -61,7 +60,6 @@ pub struct NoticeFiles {
 #[derive(Debug)]
 pub(crate) struct Lives {
     own: Traits,
-    files: NoticeFiles,
     register: Arc<StoredRegister<State>>,
     /// Locked before the register.
     registrar: Mutex<Registrar>,
@@ -71,7 +69,7 @@ pub(crate) struct Lives {
     has_written: Notify,
     /// Whether another node has asked this one to stop. A program that can do that has a receiver.
     stop_requested: watch::Sender<bool>,
-    /// Whether the files are closed. They may belong to the next epoch then.
+    /// Whether the files are closed, or there are none. They may belong to the next epoch then.
     is_closed: AtomicBool,
     /// Whether the previous epoch of this node has stopped in order.
     pub(crate) had_stopped_cleanly: bool,
@@ -149,7 +147,7 @@ impl Lives {
         (zone, domain): (Option<ZoneName>, Option<ZoneName>),
         files: NoticeFiles,
     ) -> Self {
-        let register = StoredRegister::new(State::default(), files.disk.clone(), files.folder.clone());
+        let register = StoredRegister::new(State::default(), files.disk, files.folder);
         if files.are_stored
             && let Err(err) = register.load_if_there()
         {
@@ -160,12 +158,11 @@ impl Lives {
         Self {
             registrar: Mutex::new(Registrar::new(own, traits.clone(), zone)),
             own: traits,
-            files,
             register,
             intent: Mutex::default(),
             has_written: Notify::new(),
             stop_requested: watch::Sender::new(false),
-            is_closed: AtomicBool::new(false),
+            is_closed: AtomicBool::new(!files.are_stored),
             had_stopped_cleanly: matches!(last, Some(Parting::Stops | Parting::StopsWithAll)),
         }
     }
@@ -472,23 +469,10 @@ impl Mesh {
 
     /// Stores the notices for the last time. A node that leaves for good deletes them: they are of no mesh that it joins later.
     pub async fn close_notices(&self) {
-        let Lives { register, files, .. } = &self.shared.lives;
-        if !files.are_stored || self.shared.lives.is_closed.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let stored = register.store().await;
-        let (register, NoticeFiles { disk, folder, .. }) = (register.clone(), files.clone());
-        let deletes = self.leaves_for_good();
-        let closed = on_disk(&*files.disk, move || {
-            register.close();
-            match deletes {
-                true => Journal::open_if_there(disk, folder, State::JOURNAL, |_| Some(()))?
-                    .0
-                    .delete(),
-                false => stored,
-            }
-        });
-        if let Err(err) = closed.await {
+        let lives = &self.shared.lives;
+        if !lives.is_closed.swap(true, Ordering::AcqRel)
+            && let Err(err) = lives.register.finish(self.leaves_for_good()).await
+        {
             tracing::warn!(%err, "cannot store which members have stopped or are down");
         }
     }

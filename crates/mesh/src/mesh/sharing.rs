@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use super::Mesh;
 use crate::records::agreement::{Agreement, Part, Parts, SharedRecords, Statement, TICK};
+use crate::records::register::Record;
 use crate::subscribing::subscription::{ReplayFrom, Subscription, subscribe};
 
 /// Every link has its lane: in an idle mesh, no other is opened.
@@ -93,6 +94,14 @@ impl Mesh {
     /// For records that are to be published.
     pub fn parts(&self) -> Parts {
         Parts::new(self.shared.broker.max_payload_bytes(INSTANCE))
+    }
+
+    /// Publishes the changed records of a register, without waiting for a tick.
+    pub fn publish_changed<R: SharedRecords>(&self, records: &R, list: &str, changed: Vec<Record>) {
+        let mut parts = self.parts();
+        parts.add(list, changed);
+        // Only a statement needs the digest, which takes a pass over all records.
+        self.publish_parts(records, &parts.finish(None, 0));
     }
 
     /// Publishes records of this node, without waiting for a tick.

@@ -132,17 +132,6 @@ impl Definitions {
         }
     }
 
-    fn on_changed(&mut self, key: &str) {
-        // A record of a later version that cannot be read is passed on, but not used.
-        if key.starts_with(STREAM) {
-            replace(&mut self.views, key, self.register.get(key).map(Arc::new));
-        } else if key.starts_with(CONSUMER) {
-            replace(&mut self.consumers, key, self.register.get(key));
-        } else if key.starts_with(OWNER) {
-            replace(&mut self.owners, key, self.register.get(key));
-        }
-    }
-
     /// Takes the records that were changed on this node since the last call.
     pub(crate) fn take_unsent(&mut self) -> Vec<Record> {
         let keys = std::mem::take(&mut self.unsent).into_iter();
@@ -162,15 +151,15 @@ impl RegisterState for Definitions {
         &mut self.register
     }
 
-    fn learn(&mut self, records: Vec<Record>) -> bool {
-        let before = self.register.changes();
-        for record in records {
-            let key = record.key.clone();
-            if self.register.learn(record) {
-                self.on_changed(&key);
-            }
+    fn on_changed(&mut self, key: &str) {
+        // A record of a later version that cannot be read is passed on, but not used.
+        if key.starts_with(STREAM) {
+            replace(&mut self.views, key, self.register.get(key).map(Arc::new));
+        } else if key.starts_with(CONSUMER) {
+            replace(&mut self.consumers, key, self.register.get(key));
+        } else if key.starts_with(OWNER) {
+            replace(&mut self.owners, key, self.register.get(key));
         }
-        self.register.changes() != before
     }
 }
 

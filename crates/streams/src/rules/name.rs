@@ -1,10 +1,8 @@
 //! Names of streams.
 
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 
-use bellwether_message::string_conversions;
+use bellwether_message::{checked_text, string_conversions};
 use serde::{Deserialize, Serialize};
 
 /// Maximum length of a stream's name in bytes.
@@ -41,20 +39,7 @@ impl StreamName {
     }
 }
 
-impl fmt::Display for StreamName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
-impl FromStr for StreamName {
-    type Err = StreamNameError;
-
-    fn from_str(text: &str) -> Result<Self, StreamNameError> {
-        Self::new(text)
-    }
-}
-
+checked_text!(StreamName, StreamNameError);
 string_conversions!(StreamName);
 
 /// Why text is not the name of a stream.

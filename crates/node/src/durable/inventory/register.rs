@@ -8,10 +8,10 @@ use std::time::Duration;
 use bellwether_broker::Broker;
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
 use bellwether_mesh::records::register::{Record, Register};
-use bellwether_mesh::{Lane, Mesh, RegisterState, StoredRegister, Subject, Supervisor, on_disk};
+use bellwether_mesh::{Lane, Mesh, RegisterState, StoredRegister, Subject, Supervisor};
 use bellwether_message::{NodeId, Source};
+use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Disk, Journal};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -32,8 +32,7 @@ pub(crate) struct Inventories {
     register: Arc<StoredRegister<State>>,
     broker: Broker,
     mesh: Option<Mesh>,
-    /// `None` if the inventories are not stored.
-    files: Option<(Arc<dyn Disk>, StateFolder)>,
+    is_stored: bool,
     /// Whether the inventory of this node has delayed messages in memory.
     pub(super) lists_delayed: AtomicBool,
     /// Notified when this node has to count its work at once.
@@ -57,7 +56,7 @@ impl Inventories {
         supervisor: &Supervisor,
     ) -> Arc<Self> {
         let folder = StateFolder::inventories(data_dir.unwrap_or(Path::new("")));
-        let register = StoredRegister::new(State::default(), disk.clone(), folder.clone());
+        let register = StoredRegister::new(State::default(), disk, folder);
         let loaded = data_dir.map(|_| register.load_if_there());
         if let Some(Err(err)) = &loaded {
             tracing::warn!(%err, "cannot read which work the members have: other nodes tell this node");
@@ -66,7 +65,7 @@ impl Inventories {
             register: register.clone(),
             broker: broker.clone(),
             mesh: mesh.cloned(),
-            files: matches!(loaded, Some(Ok(()))).then_some((disk, folder)),
+            is_stored: matches!(loaded, Some(Ok(()))),
             lists_delayed: AtomicBool::new(false),
             is_outdated: Notify::new(),
         });
@@ -110,9 +109,7 @@ impl Inventories {
     /// Sets an inventory at all nodes, or removes it if it is empty.
     pub(super) fn share(&self, inventory: &Inventory) {
         if let Some((record, mesh)) = self.write(inventory, false).zip(self.mesh.as_ref()) {
-            let mut parts = mesh.parts();
-            parts.add(State::LIST, vec![record]);
-            mesh.publish_parts(self, &parts.finish(None, 0));
+            mesh.publish_changed(self, State::LIST, vec![record]);
         }
     }
 
@@ -159,30 +156,13 @@ impl Inventories {
     /// Stores the inventories for the last time. A node that leaves for good deletes them: they are of no mesh that it joins
     /// later.
     pub(crate) async fn close(&self) {
-        let Some((disk, folder)) = self.files.clone() else {
-            return;
-        };
-        let (register, deletes) = (
-            self.register.clone(),
-            self.mesh.as_ref().is_some_and(Mesh::leaves_for_good),
-        );
-        let closing = async move {
-            let stored = register.store().await;
-            let files = disk.clone();
-            let close = move || {
-                register.close();
-                match deletes {
-                    true => Journal::open_if_there(files, folder, State::JOURNAL, |_| Some(()))?
-                        .0
-                        .delete(),
-                    false => stored,
-                }
-            };
-            on_disk(&*disk, close).await
-        };
-        if let Err(err) = timeout(STORED_WITHIN, closing)
-            .await
-            .unwrap_or_else(|late| Err(late.into()))
+        let closing = self
+            .register
+            .finish(self.mesh.as_ref().is_some_and(Mesh::leaves_for_good));
+        if self.is_stored
+            && let Err(err) = timeout(STORED_WITHIN, closing)
+                .await
+                .unwrap_or_else(|late| Err(late.into()))
         {
             tracing::warn!(%err, "cannot store which work the members have");
         }
@@ -226,9 +206,5 @@ impl RegisterState for State {
 
     fn register_mut(&mut self) -> &mut Register {
         &mut self.register
-    }
-
-    fn learn(&mut self, records: Vec<Record>) -> bool {
-        self.register.learn_all(records)
     }
 }

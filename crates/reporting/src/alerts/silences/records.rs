@@ -146,9 +146,7 @@ impl Records {
     /// Sends changed records to the other nodes, without waiting for them.
     pub(crate) fn publish(&self, changed: Vec<Record>, node: &Context) {
         if let Some(mesh) = node.mesh().filter(|_| !changed.is_empty()) {
-            let mut parts = mesh.parts();
-            parts.add(Known::LIST, changed);
-            mesh.publish_parts(self, &parts.finish(None, 0));
+            mesh.publish_changed(self, Known::LIST, changed);
         }
     }
 
@@ -238,22 +236,8 @@ impl Known {
 
     fn set(&mut self, key: &str, value: Option<Value>, node: &Context) -> Option<Record> {
         let record = self.register.set(key, value, node.id(), node.now())?;
-        self.parse(key);
+        self.on_changed(key);
         Some(record)
-    }
-
-    /// Brings the parsed value of a key up to date.
-    fn parse(&mut self, key: &str) {
-        if let Some(id) = key.strip_prefix(SILENCES) {
-            self.silences.retain(|silence| silence.id != id);
-            self.silences.extend(self.register.get::<Silence>(key));
-        } else if let Some(host) = key.strip_prefix(PROFILES) {
-            let profiles = Arc::make_mut(&mut self.profiles);
-            match self.register.get(key) {
-                Some(profile) => profiles.insert(host.to_owned(), profile),
-                None => profiles.remove(host),
-            };
-        }
     }
 }
 
@@ -269,15 +253,18 @@ impl RegisterState for Known {
         &mut self.register
     }
 
-    fn learn(&mut self, records: Vec<Record>) -> bool {
-        let before = self.register.changes();
-        for record in records {
-            let key = record.key.clone();
-            if self.register.learn(record) {
-                self.parse(&key);
-            }
+    /// Brings the parsed value of a key up to date.
+    fn on_changed(&mut self, key: &str) {
+        if let Some(id) = key.strip_prefix(SILENCES) {
+            self.silences.retain(|silence| silence.id != id);
+            self.silences.extend(self.register.get::<Silence>(key));
+        } else if let Some(host) = key.strip_prefix(PROFILES) {
+            let profiles = Arc::make_mut(&mut self.profiles);
+            match self.register.get(key) {
+                Some(profile) => profiles.insert(host.to_owned(), profile),
+                None => profiles.remove(host),
+            };
         }
-        self.register.changes() != before
     }
 }
 
