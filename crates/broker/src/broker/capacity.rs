@@ -56,7 +56,7 @@ impl Broker {
         };
         // What is held back enters the buffer all at once.
         let most_held = |group: &Arc<PatternGroup>| group.lock().running().iter().map(|running| running.held().0).max();
-        if let Some(held @ 1..) = state.catching_up.iter().filter_map(most_held).max() {
+        if let Some(held @ 1..) = state.catching_up.values().filter_map(most_held).max() {
             capacity.messages = capacity.messages.saturating_sub(held);
             capacity.is_all = false;
         }

@@ -119,7 +119,7 @@ impl Broker {
         let state = exchange.lock();
         let is_much =
             |running: &Running| slot.is_none_or(|slot| running.slot == slot) && running.fills(2, &state.settings);
-        let mut groups = state.catching_up.iter();
+        let mut groups = state.catching_up.values();
         groups.any(|group| group.lock().running().iter().any(is_much))
     }
 
@@ -174,9 +174,7 @@ impl State {
             earlier,
             seqs: catch_ups.passed(slot) + 1..gate,
         };
-        if catch_ups.running.is_empty() {
-            self.catching_up.push(group.clone());
-        }
+        self.catching_up.insert(catch_ups.first, group.clone());
         let mut running = Running::new(slot, &missed);
         // The end has passed the closed gate.
         if known.has_ended {
@@ -212,7 +210,7 @@ impl State {
             return;
         }
         if catch_ups.running.is_empty() {
-            self.catching_up.retain(|known| !Arc::ptr_eq(known, group));
+            self.catching_up.remove(&catch_ups.first);
         }
         for delivery in ended.into_iter().flat_map(|running| running.end(is_complete)) {
             pushed.lost += inner.ring.push(delivery, &mut pushed.wake);
@@ -222,7 +220,7 @@ impl State {
 
     /// Gives up the catch-ups of all groups that `is_over` selects.
     pub(super) fn give_up_catch_ups(&mut self, pushed: &mut Pushed, mut is_over: impl FnMut(&mut Running) -> bool) {
-        for group in self.catching_up.clone() {
+        for group in Vec::from_iter(self.catching_up.values().cloned()) {
             self.end_catch_ups(&group, false, pushed, &mut is_over);
         }
     }

@@ -40,8 +40,8 @@ pub(super) struct State {
     pub(super) groups: HashMap<GroupKey, Arc<PatternGroup>>,
     /// Number of subscriptions ever made. It tells whether a subscription is older than an event.
     pub(super) subscribed: u64,
-    /// The groups that wait for messages that they may have missed.
-    pub(super) catching_up: Vec<Arc<PatternGroup>>,
+    /// The groups that wait for messages that they may have missed, by the numbers of their first subscriptions.
+    pub(super) catching_up: BTreeMap<u64, Arc<PatternGroup>>,
     /// Their catch-ups that were not [taken](super::Broker::take_waiting) yet.
     pub(super) waiting: Vec<Waiting>,
     /// Queue groups that have members, here or at a peer.
@@ -113,7 +113,7 @@ impl State {
             timeline: Timeline::default(),
             groups: HashMap::new(),
             subscribed: 0,
-            catching_up: Vec::new(),
+            catching_up: BTreeMap::new(),
             waiting: Vec::new(),
             queue_groups: HashMap::new(),
             leaving: Vec::new(),

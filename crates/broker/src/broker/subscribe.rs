@@ -221,8 +221,8 @@ impl Exchange {
         {
             let mut state = self.lock();
             let last = group.lock().ring.remove_cursor(id);
-            if last {
-                state.catching_up.retain(|known| !Arc::ptr_eq(known, group));
+            if last && let Some(catch_ups) = &group.lock().catch_ups {
+                state.catching_up.remove(&catch_ups.first);
             }
             if last && !state.remove_leaving(group) {
                 state.remove_group(group);
