@@ -1,6 +1,7 @@
 //! The retained tail of one feed.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use bellwether_message::{
 };
 
 use crate::InstanceSettings;
+use crate::topic_filter::{TopicFilter, TopicPrefixes};
 
 /// An open batch smaller than this is copied for its readers and stays open. If each read closed it, infrequent
 /// messages would each get a batch of their own and use several times the memory they are counted for.
@@ -68,6 +70,8 @@ struct ClosedBatch {
     last_seq: u64,
     /// Cost of each message, if all have the same.
     common_cost: Option<usize>,
+    /// `None` until a replay has looked for topics.
+    topics: Option<TopicFilter>,
 }
 
 /// The messages of a batch from one position on.
@@ -285,6 +289,26 @@ impl Backlog {
             .flat_map(|BatchTail { batch, from }| batch.range(from..usize::MAX))
     }
 
+    /// The part of `seqs` in each batch that may have a topic with one of the prefixes, the oldest first.
+    pub(crate) fn candidates(
+        &mut self,
+        seqs: Range<u64>,
+        prefixes: &TopicPrefixes,
+    ) -> impl DoubleEndedIterator<Item = Range<u64>> {
+        let (start, end) = (seqs.start.max(self.oldest()), seqs.end);
+        let open = self.head + 1 - self.open.len() as u64..self.head + 1;
+        let from = self.closed.partition_point(|closed| closed.last_seq < start);
+        let until = self.closed.partition_point(|closed| closed.first_seq < end).max(from);
+        let closed = self.closed.range_mut(from..until).filter_map(|closed| {
+            TopicFilter::may_match(&mut closed.topics, &closed.batch, prefixes)
+                .then(|| closed.first_seq..closed.last_seq + 1)
+        });
+        let parts = closed
+            .chain([open])
+            .map(move |all| all.start.max(start)..all.end.min(end));
+        parts.filter(|part| !part.is_empty())
+    }
+
     /// The seqs of the messages that `pattern` receives, among the `count` messages from `seq` on.
     pub(crate) fn matching_seqs(&mut self, pattern: &Pattern, seq: u64, count: u64) -> impl Iterator<Item = u64> {
         let messages = self.envelopes_from(seq).take(count as usize);
@@ -324,6 +348,7 @@ impl ClosedBatch {
             first_seq: batch.first_seq(),
             last_seq: batch.last_seq(),
             common_cost: is_common.then_some(cost),
+            topics: None,
             batch,
         }
     }

@@ -18,6 +18,7 @@ mod ring;
 mod subscription;
 mod tap_buffer;
 mod timeline;
+mod topic_filter;
 
 mod counters;
 mod delivery;
@@ -55,3 +56,4 @@ pub use self::settings::{InstanceSettings, Overflow, Storage};
 pub use self::subscription::{Answering, Position, Progress, Subscription};
 pub use self::tap_buffer::Tapped;
 pub use self::timeline::{Located, Timeline};
+pub use self::topic_filter::TopicPrefixes;

@@ -1,5 +1,6 @@
 //! This node's own feed of an instance, as links, replays and the disk read it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bellwether_message::{Envelope, Instance, Timestamp};
@@ -7,6 +8,7 @@ use bellwether_message::{Envelope, Instance, Timestamp};
 use super::{Broker, Exchange};
 use crate::backlog::BatchTail;
 use crate::signal::Signal;
+use crate::topic_filter::TopicPrefixes;
 
 /// The part of this node's own feed that is in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +53,31 @@ impl Broker {
         let mut state = self.exchange(instance).lock();
         out.extend(state.backlog.batches_from(seq).take(max));
         state.backlog_extent()
+    }
+
+    /// The first of `seqs` whose message may have a topic with one of the prefixes, or has left the backlog.
+    #[doc(hidden)]
+    pub fn first_candidate(&self, instance: Instance, seqs: Range<u64>, prefixes: &TopicPrefixes) -> Option<u64> {
+        let mut state = self.exchange(instance).lock();
+        match seqs.start < state.backlog.oldest() {
+            true => Some(seqs.start),
+            false => state.backlog.candidates(seqs, prefixes).next().map(|part| part.start),
+        }
+    }
+
+    /// The last run of `seqs` in the backlog whose messages may have a topic with one of the prefixes.
+    #[doc(hidden)]
+    pub fn last_candidates(
+        &self,
+        instance: Instance,
+        seqs: Range<u64>,
+        prefixes: &TopicPrefixes,
+    ) -> Option<Range<u64>> {
+        self.exchange(instance)
+            .lock()
+            .backlog
+            .candidates(seqs, prefixes)
+            .next_back()
     }
 
     /// Number and size in bytes of the messages in the backlog of an instance.

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use bellwether_broker::matcher::Matcher;
-use bellwether_broker::{Broker, Delivery, Gap, GapCause, Stored, StoredFeed};
+use bellwether_broker::{Broker, Delivery, Gap, GapCause, Stored, StoredFeed, TopicPrefixes};
 use bellwether_message::{Envelope, Instance, Pattern, Source, Timestamp};
 
 pub use self::searching::Searched;
@@ -28,6 +28,7 @@ pub struct ReplayCursor {
     source: Arc<Source>,
     pub(super) instance: Instance,
     matcher: Matcher<()>,
+    prefixes: TopicPrefixes,
     next: u64,
     through: u64,
     /// Whether the feed belongs to an earlier epoch, or is a copy: the broker has nothing of it.
@@ -67,6 +68,7 @@ impl ReplayCursor {
             source,
             instance,
             matcher,
+            prefixes: TopicPrefixes::of(patterns),
             next: 1,
             through,
             is_on_disk_only: false,
@@ -112,8 +114,9 @@ impl ReplayCursor {
     }
 
     fn read_wanted(&mut self, broker: &Broker, mut out: impl FnMut(Delivery) -> bool) -> io::Result<bool> {
-        let (begin, stop_at) = (self.next, self.next.saturating_add(FILL_MESSAGES));
+        let (begin, mut stop_at) = (self.next, self.next.saturating_add(FILL_MESSAGES));
         while self.next <= self.through && self.next < stop_at {
+            stop_at = stop_at.saturating_add(self.skip_other_topics(broker));
             let mut envelopes = std::mem::take(&mut self.scratch);
             let missing = match self.fetch(broker, &mut envelopes) {
                 // Messages that were read before the error are returned first. The next call runs into the same error.
@@ -172,6 +175,20 @@ impl ReplayCursor {
             self.rewind_to_first_found();
         }
         Ok(self.next <= self.through)
+    }
+
+    /// Moves past the batches of the backlog that have none of the topics, and returns how many messages these have. The last
+    /// message is always read: it tells the requester how far the feed has come.
+    fn skip_other_topics(&mut self, broker: &Broker) -> u64 {
+        // A search also looks at the times of other messages.
+        let needs_all = self.searching.is_some() || matches!(self.seeking, Some(Seeking::Time(_)));
+        if needs_all || self.is_on_disk_only || self.stored.is_some() || !self.unread.is_empty() {
+            return 0;
+        }
+        let first = broker.first_candidate(self.instance, self.next..self.through, &self.prefixes);
+        let skipped = first.unwrap_or(self.through) - self.next;
+        self.next += skipped;
+        skipped
     }
 
     /// Appends the next messages to `out`. If messages before them are gone, returns the last seq that is gone, and

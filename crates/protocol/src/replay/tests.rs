@@ -34,6 +34,41 @@ fn broker(kept: usize) -> (Broker, Arc<KeyRing>) {
     (broker, keyring)
 }
 
+#[test]
+fn a_replay_reads_only_the_batches_with_its_topics_and_finds_what_a_full_search_finds() {
+    let (broker, keyring) = broker(1_000_000);
+    let topic = |seq: u64| match seq % 9_001 {
+        17 => format!("user:{}:mail", seq % 2),
+        _ => format!("user:cache{seq}"),
+    };
+    for seq in 11..=5 * FILL_MESSAGES {
+        let draft = Draft::new(Topic::new(&topic(seq)).unwrap(), "e").text("x");
+        broker.publish(INSTANCE, &draft).unwrap();
+    }
+    // `+:1:mail` rules no batch out.
+    let answers = |start, through| {
+        ["+:1:mail", "user:1:mail", "user:1:*", "user:1:+"]
+            .map(|pattern| received(&broker, &keyring, answer(&broker, &request(pattern, start, through))))
+    };
+    for through in [u64::MAX, 18_019, 18_018] {
+        for start in [0, 1, 2, 9]
+            .map(ReplayStart::Last)
+            .into_iter()
+            .chain([1, 18].map(ReplayStart::Seq))
+        {
+            let all = answers(start, through);
+            assert!(all.iter().all(|each| *each == all[0]), "{start:?} {through}: {all:?}");
+        }
+    }
+    for (start, expected) in [(ReplayStart::Last(2), 2), (ReplayStart::Seq(1), 3)] {
+        let patterns = ["user:1:*".parse().unwrap()];
+        let cursor = ReplayCursor::new(&broker, INSTANCE, &patterns, (Epoch(7), start), u64::MAX, &|| true);
+        let mut out = VecDeque::new();
+        let needs_another_turn = cursor.unwrap().unwrap().read_deliveries(&broker, &mut out).unwrap();
+        assert_eq!((out.len(), needs_another_turn), (expected, false), "{start:?}");
+    }
+}
+
 fn request(pattern: &str, start: ReplayStart, through: u64) -> ReplayRequest {
     ReplayRequest {
         instance: INSTANCE.index() as u8,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bellwether_broker::{Broker, FeedStore};
 use bellwether_message::{Envelope, Epoch, Instance, Pattern, Timestamp};
 
-use super::{READ_MESSAGES, ReplayCursor, Seeking};
+use super::{FILL_MESSAGES, ReplayCursor, Seeking};
 use crate::replay::{MAX_LAST, ReplayStart};
 
 impl ReplayCursor {
@@ -42,6 +42,10 @@ impl ReplayCursor {
                 ReplayStart::Seq(_) => {}
                 ReplayStart::Last(count) => {
                     let (count, found) = (count.min(MAX_LAST) as usize, VecDeque::new());
+                    // Where a pattern with rare matches needs more, the cursor searches from the oldest end, in its turns.
+                    if let (0, first) = this.last_in_backlog(broker, count, FILL_MESSAGES) {
+                        this.next = first.unwrap_or(through).max(1);
+                    }
                     this.seeking = Some(Seeking::Last { count, found });
                 }
                 ReplayStart::Time(ms) => this.seeking = Some(Seeking::Time(Timestamp::from_millis(ms))),
@@ -161,34 +165,47 @@ impl ReplayCursor {
         if count == 0 {
             return Ok(None);
         }
-        let mut found = VecDeque::new();
-        let own_from = broker.own_from(self.instance);
-        let (mut next, mut envelopes) = (own_from, Vec::new());
-        let mut oldest = None;
-        while next <= self.through {
-            let read = broker.read_feed(self.instance, next, READ_MESSAGES, &mut envelopes);
-            oldest.get_or_insert(read.oldest.max(own_from));
-            let Some(last) = envelopes.last().map(Envelope::seq) else {
-                break;
-            };
-            next = last + 1;
-            for envelope in envelopes.drain(..).filter(|envelope| envelope.seq() <= self.through) {
-                if self.matches(&envelope) {
-                    found.push_back(envelope.seq());
-                }
-            }
-            found.drain(..found.len().saturating_sub(count));
-        }
-        let present = self.source.epoch;
-        let missing = count - found.len();
-        let before = (present, oldest.unwrap_or(self.through + 1));
+        let (present, (missing, first)) = (self.source.epoch, self.last_in_backlog(broker, count, u64::MAX));
+        // Read afterwards, so that the disk is asked for what has left the backlog meanwhile.
+        let oldest = broker
+            .backlog_extent(self.instance)
+            .oldest
+            .max(broker.own_from(self.instance));
+        let before = (present, oldest.min(first.unwrap_or(self.through + 1)));
         // Once the cursor is not needed, everything counts as found, which ends the search.
         let mut matches = |envelope: &Envelope| self.matches(envelope) || !is_awaited();
         let earlier = match missing {
             0 => None,
             missing => store.find_last(before, missing, &mut matches)?,
         };
-        Ok(earlier.or_else(|| Some((present, *found.front()?))))
+        Ok(earlier.or_else(|| Some((present, first?))))
+    }
+
+    /// Searches the backlog from its newest end for `count` matches, among about `most` messages. Returns how many matches are
+    /// missing, and the seq of the oldest that it has found.
+    fn last_in_backlog(&self, broker: &Broker, mut count: usize, mut most: u64) -> (usize, Option<u64>) {
+        let mut seqs = broker.own_from(self.instance)..self.through + 1;
+        let (mut first, mut envelopes) = (None, Vec::new());
+        while count > 0
+            && most > 0
+            && let Some(part) = broker.last_candidates(self.instance, seqs.clone(), &self.prefixes)
+        {
+            broker.read_feed(
+                self.instance,
+                part.start,
+                (part.end - part.start) as usize,
+                &mut envelopes,
+            );
+            let matches = envelopes
+                .drain(..)
+                .rev()
+                .filter(|it| part.contains(&it.seq()) && self.matches(it));
+            for found in matches.take(count) {
+                (count, first) = (count - 1, Some(found.seq()));
+            }
+            (seqs.end, most) = (part.start, most.saturating_sub(part.end - part.start));
+        }
+        (count, first)
     }
 }
 
