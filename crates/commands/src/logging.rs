@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn released_filters_select_the_same_lines() {
-        use tracing::{Level, enabled};
+        use tracing::{Level, event_enabled};
         use tracing_subscriber::layer::SubscriberExt;
 
         for (text, expected) in [
@@ -211,12 +211,13 @@ mod tests {
             let subscriber = tracing_subscriber::registry().with(parse(text).unwrap());
             let selected = tracing::subscriber::with_default(subscriber, || {
                 [
-                    enabled!(target: "bellwether_mesh::linking::links", Level::DEBUG).then_some("links"),
-                    enabled!(target: "bellwether_mesh::linking::dial", Level::DEBUG).then_some("dial"),
-                    enabled!(target: "bellwether::messaging::storage", Level::DEBUG).then_some("storage"),
-                    enabled!(target: "bellwether::durable::uncaptured", Level::DEBUG).then_some("uncaptured"),
-                    enabled!(target: "bellwether_gateway::messaging::socket::work", Level::DEBUG).then_some("socket"),
-                    enabled!(target: "bellwether_commands::commands::operating::start", Level::DEBUG)
+                    event_enabled!(target: "bellwether_mesh::linking::links", Level::DEBUG).then_some("links"),
+                    event_enabled!(target: "bellwether_mesh::linking::dial", Level::DEBUG).then_some("dial"),
+                    event_enabled!(target: "bellwether::messaging::storage", Level::DEBUG).then_some("storage"),
+                    event_enabled!(target: "bellwether::durable::uncaptured", Level::DEBUG).then_some("uncaptured"),
+                    event_enabled!(target: "bellwether_gateway::messaging::socket::work", Level::DEBUG)
+                        .then_some("socket"),
+                    event_enabled!(target: "bellwether_commands::commands::operating::start", Level::DEBUG)
                         .then_some("start"),
                 ]
             });

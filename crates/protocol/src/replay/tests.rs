@@ -45,10 +45,13 @@ fn a_replay_reads_only_the_batches_with_its_topics_and_finds_what_a_full_search_
         let draft = Draft::new(Topic::new(&topic(seq)).unwrap(), "e").text("x");
         broker.publish(INSTANCE, &draft).unwrap();
     }
-    // `+:1:mail` rules no batch out.
+    // `+:1:mail` rules no batch out. A long search sends other messages to show that it goes on, which the requester leaves out.
     let answers = |start, through| {
-        ["+:1:mail", "user:1:mail", "user:1:*", "user:1:+"]
-            .map(|pattern| received(&broker, &keyring, answer(&broker, &request(pattern, start, through))))
+        ["+:1:mail", "user:1:mail", "user:1:*", "user:1:+"].map(|pattern| {
+            let (seqs, seen) = received(&broker, &keyring, answer(&broker, &request(pattern, start, through)));
+            let seqs = seqs.split_whitespace().map(|seq| seq.parse().unwrap());
+            (Vec::from_iter(seqs.filter(|seq| topic(*seq) == "user:1:mail")), seen)
+        })
     };
     for through in [u64::MAX, 18_019, 18_018] {
         for start in [0, 1, 2, 9]
