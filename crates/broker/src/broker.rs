@@ -1,5 +1,6 @@
 //! The ten instances of one node.
 
+mod budget;
 mod capacity;
 mod catch_up;
 mod continuation;
@@ -47,6 +48,7 @@ pub use self::storage::{NotStored, StorageProblem};
 pub use self::subscribe::SubscribeError;
 pub use self::tap::{Tap, TapOverflow};
 pub use self::topic_watch::TopicWatch;
+use crate::client_memory::ClientMemory;
 use crate::counters::Counters;
 use crate::interest::SharedInterest;
 use crate::settings::InstanceSettings;
@@ -103,11 +105,18 @@ impl Broker {
         clock: WallClock,
     ) -> Self {
         let source = Arc::new(source);
-        let interest = Arc::<SharedInterest>::default();
+        let (interest, memory) = (Arc::<SharedInterest>::default(), Arc::<ClientMemory>::default());
         let exchanges = Instance::ALL.map(|instance| {
             let sealer = Sealer::new(cluster, keyring, source.clone(), instance);
             let settings = settings[instance.index()];
-            Arc::new(Exchange::new(instance, settings, sealer, interest.clone(), clock))
+            Arc::new(Exchange::new(
+                instance,
+                settings,
+                sealer,
+                interest.clone(),
+                memory.clone(),
+                clock,
+            ))
         });
         Self {
             inner: Arc::new(Inner {
@@ -187,6 +196,7 @@ impl Broker {
                 state.give_up_catch_ups(&mut pushed, |running| running.is_overdue(now));
                 let is_catching_up = !state.catching_up.is_empty();
                 exchange.may_catch_up.store(is_catching_up, Ordering::Relaxed);
+                exchange.measure_buffers(state);
                 state.backlog.expire(now, &state.settings);
                 if exchange.store.get().is_some() {
                     state.watches.tick(state.backlog.head(), now);

@@ -15,8 +15,8 @@ const SURPLUS_BYTES: usize = 1024 * 1024;
 /// the buffer's own.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
-    /// Address of the piece of memory that holds the newest message.
-    newest: usize,
+    /// Address and size of the piece of memory that holds the newest message.
+    newest: (usize, usize),
     /// Bytes of the pieces that hold the last `unmoved` items, less the cost of those items. Never below zero: a credit
     /// from densely packed items would no longer hold once they have left the buffer.
     surplus: usize,
@@ -28,8 +28,8 @@ pub(crate) struct Footprint {
 impl Footprint {
     /// Records items added to the end of the buffer, all in this piece of memory, with their total cost in bytes.
     pub(crate) fn add(&mut self, items: usize, cost: usize, piece: Piece) {
-        if piece.begin != self.newest {
-            self.newest = piece.begin;
+        if piece.begin != self.newest.0 {
+            self.newest = (piece.begin, piece.bytes);
             self.surplus += piece.bytes;
         }
         self.add_cost(items, cost);
@@ -44,26 +44,36 @@ impl Footprint {
         }
     }
 
+    pub(crate) fn newest(&self) -> (usize, usize) {
+        self.newest
+    }
+
+    pub(crate) fn surplus(&self) -> usize {
+        self.surplus
+    }
+
     /// Whether the surplus exceeds [`SURPLUS_BYTES`].
     pub(crate) fn is_excessive(&self) -> bool {
         self.surplus > SURPLUS_BYTES
     }
 
     /// Copies the items added since the surplus was last zero, as far as they are still queued, to memory of the
-    /// buffer's own.
-    pub(crate) fn shrink(&mut self, buffer: &mut VecDeque<Delivery>) {
-        let skip = buffer.len().saturating_sub(self.unmoved);
+    /// buffer's own. Returns their cost.
+    pub(crate) fn shrink(&mut self, buffer: &mut VecDeque<Delivery>) -> usize {
+        let (skip, mut cost) = (buffer.len().saturating_sub(self.unmoved), 0);
         for item in buffer.range_mut(skip..) {
             if let Delivery::Message(envelope) = item {
                 *envelope = envelope.moved_to(&mut self.own);
+                cost += envelope.cost();
             }
         }
         self.clear();
+        cost
     }
 
     /// Resets the surplus: the buffer is empty, or none of its items has to be copied.
     pub(crate) fn clear(&mut self) {
-        (self.newest, self.surplus, self.unmoved) = (0, 0, 0);
+        (self.newest, self.surplus, self.unmoved) = ((0, 0), 0, 0);
     }
 }
 
@@ -90,7 +100,7 @@ mod tests {
         while !footprint.is_excessive() {
             let one = hundred_messages().envelopes().next_back().unwrap();
             // Freed memory may be allocated again at the same address, so make each piece count as a new one.
-            footprint.newest = 0;
+            footprint.newest = (0, 0);
             alive += one.piece().bytes;
             footprint.add(1, one.cost(), one.piece());
         }

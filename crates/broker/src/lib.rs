@@ -20,6 +20,7 @@ mod tap_buffer;
 mod timeline;
 mod topic_filter;
 
+mod client_memory;
 mod counters;
 mod delivery;
 mod feed_store;
@@ -41,6 +42,8 @@ pub use self::broker::{
     TapOverflow, TopicWatch, Waiting, Wakeups,
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
+#[doc(hidden)]
+pub use self::client_memory::ClientMemory;
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
 pub use self::feed_store::{FeedStore, Sieve, StoreFigures, Stored, StoredFeed};

@@ -4,6 +4,7 @@
 //! one gap per feed with the exact number of messages missed. By the instance's [`Overflow`] policy the cursor then
 //! continues, or ends. A slow cursor does not affect the others.
 
+mod budget;
 mod capacity;
 mod cursor;
 mod lag;
@@ -36,6 +37,8 @@ pub(crate) struct Ring {
     /// Position of the first item; positions never repeat.
     start: u64,
     bytes: usize,
+    /// Cost of the items that the budget for clients has not counted yet.
+    added: usize,
     max_messages: usize,
     max_bytes: usize,
     overflow: Overflow,
@@ -73,6 +76,7 @@ impl Ring {
             items: VecDeque::new(),
             start: 0,
             bytes: 0,
+            added: 0,
             max_messages: settings.queue_messages,
             max_bytes: settings.queue_bytes,
             overflow: settings.overflow,
@@ -99,7 +103,7 @@ impl Ring {
             Delivery::Message(envelope) => self.footprint.add(1, cost, envelope.piece()),
             _ => self.footprint.add_cost(1, cost),
         }
-        self.bytes += cost;
+        (self.bytes, self.added) = (self.bytes + cost, self.added + cost);
         self.items.push_back(item);
         self.enforce_bounds(wake)
     }
@@ -111,7 +115,7 @@ impl Ring {
         }
         let cost = range.clone().map(|index| batch.cost_at(index)).sum();
         self.footprint.add(range.len(), cost, batch.piece());
-        self.bytes += cost;
+        (self.bytes, self.added) = (self.bytes + cost, self.added + cost);
         let messages = range.len();
         self.items.extend(batch.clone().range(range).map(Delivery::Message));
         if messages > 1 && is_planted(Planted::SwappedInBatch) {
@@ -141,7 +145,7 @@ impl Ring {
         {
             lost += self.drop_oldest();
         }
-        if self.footprint.is_excessive() {
+        if self.footprint.is_excessive() && !self.has_client() {
             self.footprint.shrink(&mut self.items);
         }
         self.wake_all(wake);

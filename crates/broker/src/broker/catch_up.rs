@@ -8,8 +8,9 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, Pattern, Place};
 
 use super::Broker;
+use super::budget::list_if_filling;
 use super::exchange::Pushed;
-use super::state::{State, list_if_filling};
+use super::state::State;
 use crate::catch_up::{Earlier, Missed, Running, unknown_end};
 use crate::delivery::{Delivery, EpochEnded};
 use crate::gates::{CLOSED, SourceSlot};
@@ -130,7 +131,10 @@ impl Broker {
     ) -> Option<()> {
         let (exchange, group) = (self.exchange(waiting.missed.instance), waiting.group.upgrade()?);
         let mut pushed = Pushed::default();
-        let changed = change(&mut exchange.lock(), &group, &mut pushed);
+        let mut state = exchange.lock();
+        let changed = change(&mut state, &group, &mut pushed);
+        exchange.keep_to_budget(&mut state);
+        drop(state);
         exchange.finish(pushed);
         changed
     }

@@ -3,8 +3,8 @@
 use bellwether_message::{Batch, Instance, Pattern};
 
 use super::Broker;
+use super::budget::list_if_filling;
 use super::exchange::Pushed;
-use super::state::list_if_filling;
 use crate::counters::DropReason;
 use crate::delivery::{Delivery, EpochEnded, Gap, GapCause};
 use crate::gates::SourceSlot;
@@ -69,6 +69,7 @@ impl Broker {
                 state.tap_batch(slot, batch, &for_taps);
             }
             state.limit_held(&mut pushed);
+            exchange.keep_to_budget(state);
             state.set_last_seq(slot, batch.last_seq());
             state.newest_cost = batch.cost_at(batch.len().saturating_sub(1));
         }

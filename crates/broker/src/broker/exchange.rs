@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::state::State;
 use super::storage::StoredProgress;
+use crate::client_memory::ClientMemory;
 use crate::counters::{Counters, DropReason};
 use crate::feed_store::FeedStore;
 use crate::interest::SharedInterest;
@@ -30,6 +31,8 @@ pub(crate) struct Exchange {
     pub(super) sealer: ArcSwap<Sealer>,
     pub(crate) counters: Counters,
     pub(super) interest: Arc<SharedInterest>,
+    /// The same for all instances.
+    pub(super) memory: Arc<ClientMemory>,
     pub(super) clock: WallClock,
     /// The feeds on disk; unset if the instance is in memory only.
     pub(super) store: OnceLock<Arc<dyn FeedStore>>,
@@ -54,6 +57,7 @@ impl Exchange {
         settings: InstanceSettings,
         sealer: Sealer,
         interest: Arc<SharedInterest>,
+        memory: Arc<ClientMemory>,
         clock: WallClock,
     ) -> Self {
         let (source, sealer) = (sealer.source().clone(), Arc::new(sealer));
@@ -65,6 +69,7 @@ impl Exchange {
             sealer: ArcSwap::new(sealer),
             counters: Counters::default(),
             interest,
+            memory,
             clock,
             store: OnceLock::new(),
             kept: OnceLock::new(),

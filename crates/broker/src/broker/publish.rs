@@ -10,8 +10,9 @@ use bellwether_message::{
     Absorbed, BatchBuilder, Draft, DraftError, Envelope, Instance, MessageId, SealError, Timestamp,
 };
 
+use super::budget::list_if_filling;
 use super::publish_many::Wakeups;
-use super::state::{State, list_if_filling};
+use super::state::State;
 use super::{Broker, Exchange, NotPublished, StorageProblem};
 use crate::counters::DropReason;
 use crate::delivery::Delivery;
@@ -247,6 +248,7 @@ impl Exchange {
             state.remove_worker(worker);
         }
         self.count_lost(lost);
+        self.keep_to_budget(state);
         !satisfied.is_empty()
     }
 }

@@ -5,8 +5,8 @@
 
 use bellwether_message::{Absorbed, Draft, Instance, MessageId, SealError, Topic};
 
+use super::budget::list_if_filling;
 use super::exchange::Pushed;
-use super::state::list_if_filling;
 use super::{Broker, PublishError, Wakeups};
 use crate::delivery::Delivery;
 use crate::gates::Scope;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use bellwether_message::{Instance, KeyRing, Sealer};
 
+use super::budget::list_if_filling;
 use super::exchange::Pushed;
-use super::state::list_if_filling;
 use super::{Broker, Exchange};
 use crate::settings::InstanceSettings;
 

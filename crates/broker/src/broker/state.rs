@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bellwether_message::{Envelope, Instance, Pattern, Sealer, Segment};
 
+use super::budget::Filling;
 use super::sources::SlotState;
 use super::tap::{MAX_TAPPED_PATTERNS, TapState};
 use super::topic_watch::TopicWatches;
@@ -14,7 +15,7 @@ use crate::backlog::Backlog;
 use crate::catch_up::{CatchUps, Moment};
 use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
 use crate::interest::{Interest, SharedInterest};
-use crate::pattern_group::{self, GroupKey, PatternGroup};
+use crate::pattern_group::{GroupKey, PatternGroup};
 use crate::queue_group::{Choices, Dropped, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
@@ -69,9 +70,7 @@ pub(super) struct State {
     pub(super) signals: Vec<Arc<Signal>>,
     /// They wake the readers of some topics only, which are the work groups.
     pub(super) watches: TopicWatches,
-    /// Groups whose buffers are filling up, and possibly some that no longer are. Only these are checked for free
-    /// capacity.
-    pub(super) filling: Vec<Arc<PatternGroup>>,
+    pub(super) filling: Filling,
     /// Size of the newest message of another source, as counted against a buffer's capacity in bytes.
     pub(super) newest_cost: usize,
     /// For each slot, its source and the last seq received from it.
@@ -82,17 +81,6 @@ pub(super) struct State {
     pub(super) storage_problem: Option<StorageProblem>,
     /// Whether the node stops, so that nothing can be published any more.
     pub(super) closed: bool,
-}
-
-/// Adds the group to `filling` if its buffer has begun to fill up. To be called after each addition to the buffer.
-pub(super) fn list_if_filling(
-    filling: &mut Vec<Arc<PatternGroup>>,
-    group: &Arc<PatternGroup>,
-    inner: &mut pattern_group::Inner,
-) {
-    if inner.mark_if_filling() {
-        filling.push(group.clone());
-    }
 }
 
 impl State {
@@ -127,7 +115,7 @@ impl State {
             has_own_feed_ended: false,
             signals: Vec::new(),
             watches: TopicWatches::default(),
-            filling: Vec::new(),
+            filling: Filling::default(),
             newest_cost: 0,
             last_seqs: Vec::new(),
             slots: Vec::new(),
@@ -183,8 +171,8 @@ impl State {
 
     /// Returns the groups whose buffers are filling up, and removes the others from `filling`.
     pub(super) fn filling_groups(&mut self) -> impl Iterator<Item = &Arc<PatternGroup>> {
-        self.filling.retain(|group| group.lock().update_filling());
-        self.filling.iter()
+        self.filling.groups.retain(|group| group.lock().update_filling());
+        self.filling.groups.iter()
     }
 
     pub(super) fn set_last_seq(&mut self, slot: SourceSlot, seq: u64) {
@@ -243,7 +231,7 @@ impl State {
             self.groups
                 .remove(&(group.patterns.clone(), group.scope, group.catches_up));
         }
-        self.filling.retain(|known| !Arc::ptr_eq(known, group));
+        self.filling.groups.retain(|known| !Arc::ptr_eq(known, group));
         for scope in self.scopes.iter().filter(|scope| group.receives(**scope)) {
             for pattern in &group.patterns {
                 self.release(*scope, pattern, |gates| {
@@ -319,7 +307,7 @@ impl State {
         let has_left = self.is_leaving(group);
         if has_left {
             self.leaving.retain(|known| !Arc::ptr_eq(known, group));
-            self.filling.retain(|known| !Arc::ptr_eq(known, group));
+            self.filling.groups.retain(|known| !Arc::ptr_eq(known, group));
         }
         has_left
     }

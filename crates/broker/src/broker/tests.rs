@@ -1,3 +1,4 @@
+mod budget;
 mod queue_groups;
 
 use std::pin::pin;

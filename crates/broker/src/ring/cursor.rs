@@ -22,6 +22,8 @@ pub(super) struct Cursor {
     /// [stopped](Ring::stop) and only keeps its group alive.
     pub(super) has_ended: bool,
     pub(super) waker: Option<Waker>,
+    /// The end of the ring in a round of the budget, and that round. It is renewed once the cursor has read that far.
+    pub(super) owed: (u64, u64),
     /// Whether the reader is the node itself, not a program.
     is_nodes_own: bool,
     /// The client that reads, if it is known.
@@ -45,6 +47,7 @@ impl Ring {
             lag: None,
             has_ended: false,
             waker: None,
+            owed: (0, 0),
             is_nodes_own: false,
             client: None,
         };
@@ -163,6 +166,11 @@ impl Ring {
 }
 
 impl Cursor {
+    /// Whether a client of a listener reads with it. Only these count towards the budget for clients, and lose to it.
+    pub(super) fn is_of_client(&self) -> bool {
+        self.client.is_some() && !self.has_ended
+    }
+
     /// Whether the cursor has missed nothing and has not ended.
     pub(super) fn keeps_up(&self) -> bool {
         self.lag.is_none() && !self.has_ended

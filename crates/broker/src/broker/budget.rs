@@ -1,0 +1,117 @@
+//! Keeps the buffers of an instance within their part of the [budget for clients](ClientMemory).
+//!
+//! Deliveries only add up their sizes. The buffers are measured in *rounds*: at each tick, and when that sum could have used up
+//! what was left. A client is as far behind as the number of rounds in which it has not read what was there before.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::state::State;
+use super::{Broker, Exchange};
+use crate::client_memory::ClientMemory;
+use crate::pattern_group::{self, PatternGroup};
+
+/// Rounds come at most once for this part of the allowance, by which the buffers can therefore exceed it.
+const STEPS: usize = 16;
+
+/// What the buffers of an instance have gained.
+#[derive(Debug, Default)]
+pub(super) struct Filling {
+    /// Groups whose buffers are filling up, and possibly some that no longer are. Only these are checked for free capacity.
+    pub(super) groups: Vec<Arc<PatternGroup>>,
+    /// At most the bytes that were added since the last round, and how many make the next round due.
+    added: usize,
+    due_at: usize,
+    /// Address of the piece of memory that was counted last. The receivers of a message share it.
+    piece: usize,
+    round: u64,
+    /// Bytes that the last round has found.
+    held: usize,
+}
+
+/// To be called after each addition to the buffer of a group.
+pub(super) fn list_if_filling(filling: &mut Filling, group: &Arc<PatternGroup>, inner: &mut pattern_group::Inner) {
+    let (bytes, (piece, piece_bytes)) = inner.ring.take_added();
+    let is_new = std::mem::replace(&mut filling.piece, piece) != piece;
+    filling.added += bytes + if is_new { piece_bytes } else { 0 };
+    if filling.added <= filling.due_at {
+        filling.added += inner.ring.copy_if_sparse();
+    }
+    if inner.mark_if_filling() {
+        filling.groups.push(group.clone());
+    }
+}
+
+impl Broker {
+    /// The budget for all that the node holds for its clients.
+    #[doc(hidden)]
+    pub fn client_memory(&self) -> &Arc<ClientMemory> {
+        &self.inner.exchanges[0].memory
+    }
+}
+
+impl Exchange {
+    /// Runs a round if one is due. To be called after deliveries.
+    #[inline]
+    pub(super) fn keep_to_budget(&self, state: &mut State) {
+        if state.filling.added > state.filling.due_at {
+            self.run_round(state);
+        }
+    }
+
+    /// Runs a round unless the buffers have been empty since the last one.
+    pub(super) fn measure_buffers(&self, state: &mut State) {
+        if state.filling.added > 0 || state.filling.held > 0 {
+            self.run_round(state);
+        }
+    }
+
+    #[cold]
+    fn run_round(&self, state: &mut State) {
+        state.filling.round += 1;
+        let (round, allowance) = (state.filling.round, self.memory.allowance(self.instance));
+        let with_round = |group: &Arc<PatternGroup>| Some((group.lock().ring.begin_round(round)?, group.clone()));
+        let mut behind = Vec::from_iter(state.all_groups().filter_map(with_round));
+        let at_most = |group: &PatternGroup| {
+            let (own, messages) = group.lock().ring.memory();
+            own + messages
+        };
+        let bound: usize = behind.iter().map(|(_, group)| at_most(group)).sum();
+        let mut held = if bound > allowance / 2 {
+            memory_of(&behind)
+        } else {
+            bound
+        };
+        if held > allowance {
+            behind.sort_by(|one, other| (one.0, one.1.order()).cmp(&(other.0, other.1.order())));
+            // What groups share is only freed by the last of them, so each counts for its part of the whole.
+            let mut to_free = (bound as f64 * (1.0 - 0.75 * allowance as f64 / held as f64)) as usize;
+            let mut lost = 0;
+            for (since, group) in behind.iter().take_while(|(since, _)| *since < round) {
+                if to_free > 0 {
+                    let before = at_most(group);
+                    lost += group.lock().ring.shed(*since);
+                    to_free = to_free.saturating_sub(before.saturating_sub(at_most(group)));
+                }
+            }
+            self.count_lost(lost);
+            self.memory.lost.add(lost);
+            held = memory_of(&behind);
+        }
+        self.memory.set_buffers(self.instance, held);
+        let filling = &mut state.filling;
+        (filling.added, filling.held) = (0, held);
+        filling.due_at = allowance.saturating_sub(held).max(allowance / STEPS);
+    }
+}
+
+/// Bytes of these buffers, with each piece of memory counted once.
+fn memory_of(groups: &[(u64, Arc<PatternGroup>)]) -> usize {
+    let mut seen = HashSet::with_hasher(foldhash::fast::FixedState::default());
+    let of_group = |(_, group): &(u64, Arc<PatternGroup>)| {
+        let ring = &group.lock().ring;
+        let new = ring.pieces().filter(|piece| seen.insert(piece.begin));
+        ring.memory().0 + new.map(|piece| piece.bytes).sum::<usize>()
+    };
+    groups.iter().map(of_group).sum()
+}
