@@ -3,6 +3,7 @@
 //! Deliveries only add up their sizes. The buffers are measured in *rounds*: at each tick, and when that sum could have used up
 //! what was left. A client is as far behind as the number of rounds in which it has not read what was there before.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -25,6 +26,9 @@ pub(super) struct Filling {
     /// Address of the piece of memory that was counted last. The receivers of a message share it.
     piece: usize,
     round: u64,
+    /// The round before deliveries have paused for lack of room, until a tick finds room. Since then, even a client that reads
+    /// falls behind, so the largest buffers lose first.
+    paused_since: Option<u64>,
     /// Bytes that the last round has found.
     held: usize,
 }
@@ -64,10 +68,14 @@ impl Exchange {
         if state.filling.added > 0 || state.filling.held > 0 {
             self.run_round(state);
         }
+        state.filling.paused_since.take_if(|_| !self.memory.is_full());
     }
 
     #[cold]
     fn run_round(&self, state: &mut State) {
+        if self.memory.is_full() {
+            state.filling.paused_since.get_or_insert(state.filling.round);
+        }
         state.filling.round += 1;
         let (round, allowance) = (state.filling.round, self.memory.allowance(self.instance));
         let with_round = |group: &Arc<PatternGroup>| Some((group.lock().ring.begin_round(round)?, group.clone()));
@@ -83,11 +91,14 @@ impl Exchange {
             bound
         };
         if held > allowance {
-            behind.sort_by(|one, other| (one.0, one.1.order()).cmp(&(other.0, other.1.order())));
+            let paused_since = state.filling.paused_since.unwrap_or(round);
+            // Ties are decided in the same way in each run.
+            behind.sort_by(|one, other| one.1.order().cmp(&other.1.order()));
+            behind.sort_by_cached_key(|(since, group)| (paused_since.min(*since), Reverse(group.lock().ring.cost())));
             // What groups share is only freed by the last of them, so each counts for its part of the whole.
             let mut to_free = (bound as f64 * (1.0 - 0.75 * allowance as f64 / held as f64)) as usize;
             let mut lost = 0;
-            for (since, group) in behind.iter().take_while(|(since, _)| *since < round) {
+            for (since, group) in behind.iter().filter(|(since, _)| *since < round) {
                 if to_free > 0 {
                     let before = at_most(group);
                     lost += group.lock().ring.shed(*since);

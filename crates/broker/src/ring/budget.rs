@@ -55,6 +55,11 @@ impl Ring {
         }
     }
 
+    /// The cost of its items.
+    pub(crate) fn cost(&self) -> usize {
+        self.bytes
+    }
+
     /// Bytes of the ring itself, and at most those of its messages. Other rings may hold the same messages.
     pub(crate) fn memory(&self) -> (usize, usize) {
         let own = self.items.capacity() * size_of::<Delivery>();

@@ -70,3 +70,16 @@ fn a_large_payload_counts_once_however_many_wait_for_it() {
         assert_eq!(read_all(&mut phones[23]).1, 0, "it is least behind");
     }
 }
+
+#[test]
+fn while_deliveries_pause_for_room_the_largest_buffers_lose_first() {
+    let broker = with_budget(16 * MIB);
+    let mut phones = Vec::from_iter((0..20).map(|user| phone(&broker, Events, user)));
+    broker.client_memory().add_output(8 * MIB);
+    for user in 0..20 {
+        let draft = samples::draft(&format!("user:{user}"), &vec![0; if user == 0 { 1 } else { MIB }]);
+        broker.publish(Events, &draft).unwrap();
+        broker.tick(Duration::from_secs(user));
+    }
+    assert_eq!([read_all(&mut phones[0]), read_all(&mut phones[1])], [(1, 0), (0, 1)]);
+}
