@@ -80,3 +80,12 @@ pub fn own_version() -> [u32; 3] {
     ]
     .map(|number| number.parse().expect("Cargo has checked the version"))
 }
+
+/// Lets the test open as many files as the system allows, for a crowd of clients.
+pub fn raise_file_limit() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum.or(limit.current);
+    setrlimit(Resource::Nofile, limit).expect("a process may raise its limit up to the maximum");
+}

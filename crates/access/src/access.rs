@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bellwether_lock::RwLock;
 use bellwether_message::{Instance, KeyRing, Timestamp};
+use tokio::sync::watch;
 
 use crate::account::{Account, Accounts};
 use crate::active_policy::{ActivePolicy, Presented};
@@ -34,6 +35,7 @@ struct Inner {
     accounts: Accounts,
     refusals: Refusals,
     tokens_in_use: TokensInUse,
+    changes: watch::Sender<()>,
 }
 
 /// Says whether a name is blocked. The node has the list, so a block holds from the moment at which it arrives.
@@ -84,6 +86,7 @@ impl Access {
             accounts: Accounts::default(),
             refusals: Refusals::default(),
             tokens_in_use: TokensInUse::default(),
+            changes: watch::Sender::default(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -123,6 +126,17 @@ impl Access {
         let version = current.version + 1;
         *current = Arc::new(make(&current, version));
         self.inner.version.store(version, Ordering::Release);
+        self.announce_change();
+    }
+
+    /// Has all open sessions [checked](Caller::check) again. For changes that only the node sees: of blocks, and of its clock.
+    #[doc(hidden)]
+    pub fn announce_change(&self) {
+        self.inner.changes.send_replace(());
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.inner.changes.subscribe()
     }
 
     /// The version of the policy in force. After a change, other threads may briefly see the version before.
@@ -140,6 +154,9 @@ impl Access {
         let mut current = self.inner.revoked.write();
         let differs = **current != revoked;
         *current = Arc::new(revoked);
+        if differs {
+            self.announce_change();
+        }
         differs
     }
 
@@ -147,13 +164,18 @@ impl Access {
     /// before stay revoked. Returns how many tokens are revoked.
     pub fn add_revoked(&self, revoked: Revoked) -> usize {
         let mut current = self.inner.revoked.write();
+        let before = current.len();
         Arc::make_mut(&mut current).extend(revoked);
+        if current.len() > before {
+            self.announce_change();
+        }
         current.len()
     }
 
     /// Refuses the principals whose names are blocked. Their open sessions end at the next [check](Caller::check).
     pub fn block_where(&self, is_blocked: impl Fn(&str) -> bool + Send + Sync + 'static) {
         *self.inner.blocked.write() = Some(IsBlocked(Box::new(is_blocked)));
+        self.announce_change();
     }
 
     pub(crate) fn is_blocked(&self, name: &str) -> bool {
@@ -245,7 +267,12 @@ impl Access {
         Ok(())
     }
 
-    pub(crate) fn account(&self, name: &Arc<str>, limits: &Limits) -> Option<Arc<Account>> {
+    /// The token of a client counts as in use while the result is kept.
+    pub(crate) fn hold_token(&self, presented: &Presented) -> Option<Arc<()>> {
+        self.inner.tokens_in_use.hold(presented.token()?.claims.id)
+    }
+
+    pub(crate) fn account(&self, name: &Arc<str>, limits: &Limits) -> Arc<Account> {
         self.inner.accounts.get_or_create(name, limits)
     }
 

@@ -10,14 +10,15 @@ use bellwether_lock::Mutex;
 use crate::limits::{LimitExceeded, Limits};
 use crate::rate_limiter::TokenBucket;
 
-/// Principals that are tracked. When full, those without a connection or subscription are dropped; if all have one, new
-/// principals are refused.
+/// Principals that are tracked beside those with a connection or subscription. When full, they are dropped.
 const MAX_ACCOUNTS: usize = 4096;
 
 /// The usage of one principal. Outlives its connections, so that reconnecting does not reset a rate.
 #[derive(Debug)]
 pub(crate) struct Account {
     connections: Arc<AtomicU32>,
+    /// The connections of all principals.
+    all_connections: Arc<AtomicU32>,
     subscriptions: Arc<AtomicU32>,
     rates: Mutex<Rates>,
 }
@@ -29,9 +30,10 @@ struct Rates {
 }
 
 impl Account {
-    fn new(limits: &Limits) -> Self {
+    fn new(limits: &Limits, all_connections: Arc<AtomicU32>) -> Self {
         Self {
             connections: Arc::default(),
+            all_connections,
             subscriptions: Arc::default(),
             rates: Mutex::new(Rates {
                 messages: limits.messages_per_second.map(|rate| full_bucket(rate.into())),
@@ -41,8 +43,12 @@ impl Account {
     }
 
     /// Adds a connection. `reserve` are allowed beyond the limit.
-    pub(crate) fn add_connection(&self, limit: u32, reserve: u32) -> Result<Slot, LimitExceeded> {
-        Slot::acquire(&self.connections, limit.saturating_add(reserve)).ok_or(LimitExceeded::Connections { limit })
+    pub(crate) fn add_connection(&self, limit: u32, reserve: u32) -> Result<[Slot; 2], LimitExceeded> {
+        let acquire = |counter, most| Slot::acquire(counter, most).ok_or(LimitExceeded::Connections { limit });
+        Ok([
+            acquire(&self.connections, limit.saturating_add(reserve))?,
+            acquire(&self.all_connections, u32::MAX)?,
+        ])
     }
 
     pub(crate) fn add_subscription(&self, limit: u32) -> Result<Slot, LimitExceeded> {
@@ -127,37 +133,36 @@ impl Drop for Slot {
     }
 }
 
+type ByName = HashMap<Arc<str>, Arc<Account>>;
+
 /// The accounts of all principals, by name.
 #[derive(Debug, Default)]
-pub(crate) struct Accounts(Mutex<HashMap<Arc<str>, Arc<Account>>>);
+pub(crate) struct Accounts {
+    /// With the number of those that were in use when the others were last dropped.
+    by_name: Mutex<(ByName, usize)>,
+    connections: Arc<AtomicU32>,
+}
 
 impl Accounts {
-    /// The account of a principal; `None` if [`MAX_ACCOUNTS`] others are in use.
-    pub(crate) fn get_or_create(&self, name: &Arc<str>, limits: &Limits) -> Option<Arc<Account>> {
-        let mut accounts = self.0.lock();
+    pub(crate) fn get_or_create(&self, name: &Arc<str>, limits: &Limits) -> Arc<Account> {
+        let (accounts, in_use) = &mut *self.by_name.lock();
         if let Some(account) = accounts.get(name) {
-            return Some(Arc::clone(account));
+            return Arc::clone(account);
         }
-        if accounts.len() >= MAX_ACCOUNTS {
+        if accounts.len() >= *in_use + MAX_ACCOUNTS {
             // A client that authenticates as another principal keeps its subscriptions, which count for the first one.
             let has_subscriptions = |account: &Account| account.subscriptions.load(Ordering::Relaxed) > 0;
             accounts.retain(|_, account| Arc::strong_count(account) > 1 || has_subscriptions(account));
+            *in_use = accounts.len();
         }
-        if accounts.len() >= MAX_ACCOUNTS {
-            return None;
-        }
-        let account = Arc::new(Account::new(limits));
+        let account = Arc::new(Account::new(limits, self.connections.clone()));
         accounts.insert(Arc::clone(name), Arc::clone(&account));
-        Some(account)
+        account
     }
 
     /// The connections of all principals.
     pub(crate) fn connections(&self) -> usize {
-        let accounts = self.0.lock();
-        let each = accounts
-            .values()
-            .map(|account| account.connections.load(Ordering::Relaxed));
-        each.map(|connections| connections as usize).sum()
+        self.connections.load(Ordering::Relaxed) as usize
     }
 }
 
@@ -175,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_closed_connection_frees_its_slot() {
-        let account = Arc::new(Account::new(&Limits::default()));
+        let account = Arc::new(Account::new(&Limits::default(), Arc::default()));
         let first = account.add_connection(2, 0).unwrap();
         let _second = account.add_connection(2, 0).unwrap();
         let full = LimitExceeded::Connections { limit: 2 };
@@ -195,7 +200,7 @@ mod tests {
             bytes_per_second: Some(10),
             ..Limits::default()
         };
-        let account = Account::new(&limits);
+        let account = Account::new(&limits, Arc::default());
         let spend = |bytes| exceeded(account.spend(1, bytes, &limits, Duration::ZERO));
         assert_eq!([spend(9), spend(9)], [None, Some((10, "bytes"))]);
         assert_eq!([spend(1), spend(0)], [None, Some((2, "messages"))]);
@@ -207,7 +212,7 @@ mod tests {
             messages_per_second: Some(2),
             ..Limits::default()
         };
-        let account = Account::new(&limits);
+        let account = Account::new(&limits, Arc::default());
         let spend = |messages, s| exceeded(account.spend(messages, 0, &limits, Duration::from_secs(s)));
         assert_eq!([spend(6, 0), spend(1, 1)], [None, Some((2, "messages"))]);
         assert_eq!([spend(1, 3), spend(3, 3)], [None, Some((2, "messages"))]);
@@ -219,7 +224,7 @@ mod tests {
             messages_per_second: rate,
             ..Limits::default()
         };
-        let account = Account::new(&limits(None));
+        let account = Account::new(&limits(None), Arc::default());
         let spend = |rate, s| exceeded(account.spend(1, 1, &limits(rate), Duration::from_secs(s)));
         assert_eq!(spend(Some(1), 0), None);
         assert_eq!(spend(Some(1), 0), Some((1, "messages")));
@@ -235,15 +240,16 @@ mod tests {
     fn accounts_are_bounded_and_those_in_use_are_kept() {
         let accounts = Accounts::default();
         let create = |n: usize| accounts.get_or_create(&n.to_string().into(), &Limits::default());
-        let kept = create(0).unwrap();
-        let _subscription = create(1).unwrap().add_subscription(1).unwrap();
-        assert!((1..=MAX_ACCOUNTS).all(|n| create(n).is_some()));
-        assert!(accounts.0.lock().len() <= MAX_ACCOUNTS);
-        assert!(Arc::ptr_eq(&kept, &create(0).unwrap()));
-        assert!(create(1).unwrap().add_subscription(1).is_err(), "still counts");
+        let kept = create(0);
+        let _subscription = create(1).add_subscription(1).unwrap();
+        (1..=3 * MAX_ACCOUNTS).for_each(|n| drop(create(n)));
+        assert!(accounts.by_name.lock().0.len() <= MAX_ACCOUNTS + 2);
+        assert!(Arc::ptr_eq(&kept, &create(0)));
+        assert!(create(1).add_subscription(1).is_err(), "still counts");
 
-        let all: Vec<_> = (0..MAX_ACCOUNTS).map_while(create).collect();
-        assert_eq!(all.len(), MAX_ACCOUNTS);
-        assert!(create(MAX_ACCOUNTS).is_none());
+        let connect = |n| (create(n), create(n).add_connection(1, 0).unwrap());
+        let all: Vec<_> = (0..3 * MAX_ACCOUNTS).map(connect).collect();
+        assert_eq!(accounts.connections(), all.len());
+        assert!(create(7).add_connection(1, 0).is_err(), "still counts");
     }
 }

@@ -83,7 +83,7 @@ impl Caller {
     }
 
     /// Checks that the caller is still served: its token is neither expired nor revoked, its name is not blocked, and the
-    /// policy serves it under the same name. A listener calls this at least twice a second while a session is open, and
+    /// policy serves it under the same name. A listener calls this when access has changed or the token expires, and
     /// ends the session with its protocol's own error.
     ///
     /// # Errors
@@ -98,6 +98,19 @@ impl Caller {
             .with_rights(|rights| rights.as_ref().map(drop).map_err(|err| *err));
         let served = served.and_then(|()| access.check_token(&self.0.presented, now));
         served.map_err(|err| access.count_auth_error(err, name))
+    }
+
+    /// Notified when the result of a [check](Self::check), or the permissions, may have changed by anything but time.
+    #[doc(hidden)]
+    pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.0.access.changes()
+    }
+
+    /// Time until the caller's token expires. `None` without a token.
+    #[doc(hidden)]
+    pub fn expires_in(&self, now: Timestamp) -> Option<std::time::Duration> {
+        let at = std::time::Duration::from_secs(self.0.presented.token()?.claims.expires_at);
+        Some(at.saturating_sub(now.since(Timestamp::from_millis(0))))
     }
 
     /// Whether the caller may publish to a topic, under any of its names.
@@ -376,11 +389,13 @@ impl Caller {
         // A caller that is not served has a limit of 0, and gets none of the reserve either.
         let reserve = if limit == 0 { 0 } else { reserve };
         let account = self.0.access.account(&self.0.name, &limits);
-        let opened = account
-            .ok_or(LimitExceeded::Connections { limit })
-            .and_then(|account| Ok((account.add_connection(limit, reserve)?, account)));
-        match opened {
-            Ok((connection, account)) => Ok(Session::new(self.clone(), account, connection)),
+        match account.add_connection(limit, reserve) {
+            Ok(slots) => Ok(Session::new(
+                self.clone(),
+                account,
+                slots,
+                self.0.access.hold_token(&self.0.presented),
+            )),
             Err(err) => Err(self.count_limit_error(err)),
         }
     }

@@ -6,7 +6,7 @@
 //!
 //! A listener turns the data that a client presents into [`Credentials`] and authenticates them, which gives a
 //! [`Caller`]. It then opens a [`Session`], asks the caller before each publish, subscribe and delivery, and
-//! [checks](Caller::check) at least twice a second that the caller is still served.
+//! [checks](Caller::check) after each change of access, and when the token expires, that the caller is still served.
 //!
 //! ```
 //! use bellwether_access::{Access, Credentials, Grant, Policy, Principal};

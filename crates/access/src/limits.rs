@@ -6,7 +6,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Connections of one principal at once; for HTTP, requests. Default: 4,096.
+    /// Connections of one principal at once; for HTTP, requests. Default: as many as the node has room for.
     pub connections: u32,
     /// Subscriptions of one principal at once. Default: 65,536.
     pub subscriptions: u32,
@@ -24,7 +24,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections: 4096,
+            connections: u32::MAX,
             subscriptions: 65_536,
             messages_per_second: None,
             bytes_per_second: None,

@@ -21,7 +21,9 @@ pub struct Session {
     account: Arc<Account>,
     /// Unset if its listener has not identified the client, since that only publishes.
     client: OnceLock<Arc<ClientInfo>>,
-    _connection: Slot,
+    _connection: [Slot; 2],
+    /// Lets its token count as in use.
+    _token: Option<Arc<()>>,
 }
 
 /// Permission for one subscription. Gives it back when it is dropped.
@@ -32,12 +34,13 @@ pub struct Permit {
 }
 
 impl Session {
-    pub(crate) fn new(caller: Caller, account: Arc<Account>, connection: Slot) -> Self {
+    pub(crate) fn new(caller: Caller, account: Arc<Account>, connection: [Slot; 2], token: Option<Arc<()>>) -> Self {
         Self {
             caller,
             account,
             client: OnceLock::new(),
             _connection: connection,
+            _token: token,
         }
     }
 

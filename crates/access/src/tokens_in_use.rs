@@ -1,6 +1,7 @@
 //! The tokens that clients use, so that operators learn of those that expire soon, or would end with their key.
 
 use std::collections::HashMap;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
@@ -14,7 +15,7 @@ use crate::claims::{Claims, TokenId};
 const MAX_TOKENS: usize = 1024;
 /// A token counts as in use for this long after a client has used it.
 const IN_USE: Duration = Duration::from_secs(86_400);
-/// An open session uses its token more often than this.
+/// A token that was used within this time is not yet taken for replaced.
 const CHECKED_WITHIN: Duration = Duration::from_secs(2);
 /// Tokens that last for less than this get no alert: programs renew them all the time, and the token before
 /// still counts as in use when it expires.
@@ -56,9 +57,15 @@ struct Used {
     token: TokenInUse,
     key: KeyId,
     at: Timestamp,
+    /// Each open session has a clone.
+    sessions: Arc<()>,
 }
 
 impl Used {
+    fn is_open(&self) -> bool {
+        Arc::strong_count(&self.sessions) > 1
+    }
+
     fn lasts(&self) -> bool {
         self.token.expires_at.since(self.token.issued_at) >= SHORTEST
     }
@@ -77,9 +84,13 @@ impl TokensInUse {
             return;
         }
         if tokens.len() >= MAX_TOKENS {
-            let oldest = tokens
-                .iter()
-                .min_by_key(|(_, used)| (used.lasts() && used.is_recent(now), used.at));
+            let oldest = tokens.iter().min_by_key(|(_, used)| {
+                (
+                    used.lasts() && (used.is_open() || used.is_recent(now)),
+                    used.is_open(),
+                    used.at,
+                )
+            });
             if let Some(id) = oldest.map(|(id, _)| *id) {
                 tokens.remove(&id);
             }
@@ -94,12 +105,35 @@ impl TokensInUse {
             issued_at: at(claims.issued_at),
             expires_at: at(claims.expires_at),
         };
-        tokens.insert(claims.id, Used { token, key, at: now });
+        tokens.insert(
+            claims.id,
+            Used {
+                token,
+                key,
+                at: now,
+                sessions: Arc::default(),
+            },
+        );
+    }
+
+    /// The token counts as in use while the result is kept.
+    pub(crate) fn hold(&self, id: TokenId) -> Option<Arc<()>> {
+        Some(self.0.lock().get(&id)?.sessions.clone())
+    }
+
+    /// The tokens, of which those with an open session are used just now.
+    fn at(&self, now: Timestamp) -> MutexGuard<'_, HashMap<TokenId, Used>> {
+        let mut tokens = self.0.lock();
+        tokens
+            .values_mut()
+            .filter(|used| used.is_open())
+            .for_each(|used| used.at = now);
+        tokens
     }
 
     /// The tokens that are in use and not short-lived, the first to expire first.
     pub(crate) fn all(&self, now: Timestamp) -> Vec<TokenInUse> {
-        let tokens = self.0.lock();
+        let tokens = self.at(now);
         let lasting = tokens.values().filter(|used| used.lasts() && used.is_recent(now));
         let mut all: Vec<TokenInUse> = lasting.map(|used| used.token.clone()).collect();
         all.sort_unstable_by_key(|token| (token.expires_at, token.id));
@@ -109,7 +143,7 @@ impl TokensInUse {
     /// The tokens that are in use and have not expired, by principal. A token without a session is left out once its
     /// principal has gone on with a token of another key.
     pub(crate) fn with_keys(&self, now: Timestamp) -> Vec<TokenOfKey> {
-        let tokens = self.0.lock();
+        let tokens = self.at(now);
         let is_replaced = |old: &Used| {
             let replaces =
                 |new: &Used| new.key != old.key && new.at > old.at && new.token.principal == old.token.principal;
@@ -177,6 +211,8 @@ mod tests {
         tokens.on_used(&claims(1, 30), key(1), at(1));
         assert_eq!(expire(at(1)), [at(30)]);
         assert!(expire(at(2)).is_empty());
+        let _session = tokens.hold(claims(1, 30).id);
+        assert_eq!(expire(at(9)), [at(30)]);
     }
 
     #[test]

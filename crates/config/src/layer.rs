@@ -284,6 +284,13 @@ layer! {
 
         /// Private key of `team_certificate`, a PEM file.
         team_key: PathBuf = "/etc/bellwether/team.key" => team_tls { at_restart: true, unset: "none", };
+
+        /// Bytes that the node holds for all its clients together: unread messages and answers, 4194304 to 1099511627776. Beyond
+        /// that, the clients that are furthest behind lose first. Default: a fifth of the node's memory, at most 200 MiB.
+        client_memory_bytes: u64 = 209715200 => client_memory_bytes {
+            range: within(4 << 20, 1 << 40, "bytes"),
+            unset: "a fifth of the memory, at most 200 MiB",
+        };
     ]
 }
 

@@ -179,6 +179,9 @@ pub struct Config {
     pub copy_timeout: Duration,
     /// Size in bytes of the history that `bellwether start` keeps; 0: none. An embedded node keeps none. Default 1 GiB.
     pub history_bytes: u64,
+    /// Bytes that the node holds for all clients of its listeners together. Default: a fifth of the memory that the process may
+    /// use, at most 200 MiB.
+    pub client_memory_bytes: Option<u64>,
     /// Whether the node is one that keeps history.
     #[doc(hidden)]
     pub keeps_history: bool,
@@ -248,6 +251,7 @@ impl Config {
             drain_timeout: DEFAULT_DRAIN_TIMEOUT,
             copy_timeout: DEFAULT_COPY_TIMEOUT,
             history_bytes: DEFAULT_HISTORY_BYTES,
+            client_memory_bytes: None,
             keeps_history: false,
             stream_votes: false,
             is_ephemeral: false,

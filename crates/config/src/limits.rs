@@ -12,8 +12,9 @@ tables! {
 
     /// What one principal may use, over all its connections. The environment variables: BELLWETHER_LIMITS_CONNECTIONS.
     [limits] {
-        /// Concurrent connections; for HTTP, concurrent requests, 1 to 4294967295.
-        connections = 4096 => connections { range: within(1, COUNT_MAX, "connections"), };
+        /// Concurrent connections; for HTTP, concurrent requests, 1 to 4294967295. By default, only the memory and the files
+        /// of the node limit them.
+        connections = 4294967295 => connections { range: within(1, COUNT_MAX, "connections"), };
 
         /// Concurrent subscriptions, 1 to 4294967295.
         subscriptions = 65536 => subscriptions { range: within(1, COUNT_MAX, "subscriptions"), };

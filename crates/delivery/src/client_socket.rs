@@ -7,19 +7,25 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::extract::ws::{CloseCode, CloseFrame, Message};
 use bellwether_text::shortened;
+use bytes::{BufMut, Bytes};
 use futures_core::Stream;
 use futures_sink::Sink;
 use tokio::time::{Instant, Sleep, sleep};
 
+use crate::place::{Charge, Place, Room};
+use crate::shared_output::share;
 use crate::turn::Turn;
 
 /// While the client has not read frames of this size, no further event is handled. One event may exceed the limit.
 const UNREAD_BYTES: usize = 64 * 1024;
+/// Frames above this size are [written directly](Place::write_directly).
+const LARGE_BYTES: usize = 32 * 1024;
 /// For each of these bytes, the client has one more second to read them.
 const BYTES_PER_SECOND: usize = 1 << 20;
 /// Messages, sent and received, before other clients have their turn.
@@ -34,18 +40,31 @@ pub trait Carrier: Stream<Item = Result<Message, axum::Error>> + Sink<Message, E
 
 impl<T: Stream<Item = Result<Message, axum::Error>> + Sink<Message, Error = axum::Error> + Unpin> Carrier for T {}
 
+/// A frame that waits for the carrier.
+enum Waiting {
+    Frame(Message),
+    Large(Arc<Place>, Box<[Bytes; 4]>),
+}
+
 /// The socket of one client.
-#[derive(Debug)]
 pub struct ClientSocket<C> {
     carrier: C,
     /// The client's turn. Received frames are counted; the protocol counts its output.
     pub turn: Turn,
     /// Frames that the carrier has not taken yet.
-    outbox: VecDeque<Message>,
+    outbox: VecDeque<Waiting>,
     /// Whether the client has read everything that the carrier has taken.
     is_flushed: bool,
     /// Size of the frames since the client had last read everything.
     unread_bytes: usize,
+    /// The part of these that is [shared](share).
+    shared_bytes: usize,
+    charge: Charge,
+    room: Room,
+    /// Whether the node had room for more output at the last [look](Self::look_for_room).
+    has_room: bool,
+    /// Wakes the task when the client has been [silent](Self::silence) for long.
+    silence_timer: Pin<Box<Sleep>>,
     write_timeout: Duration,
     /// When the socket ends: set while the client reads nothing, and for the closing handshake.
     deadline: Option<Pin<Box<Sleep>>>,
@@ -62,6 +81,11 @@ impl<C: Carrier> ClientSocket<C> {
             outbox: VecDeque::new(),
             is_flushed: true,
             unread_bytes: 0,
+            shared_bytes: 0,
+            charge: Charge::new(0),
+            room: Room::current(),
+            has_room: true,
+            silence_timer: Box::pin(sleep(Duration::ZERO)),
             write_timeout,
             deadline: None,
             is_closing: false,
@@ -69,10 +93,15 @@ impl<C: Carrier> ClientSocket<C> {
         }
     }
 
-    /// Whether another event can be handled: the client's turn is not over, it has not left too much unread, and the
-    /// socket is not closing.
+    /// Call this before events are handled. If the node has no room for more output, the task is woken when it has.
+    pub fn look_for_room(&mut self, context: &mut Context<'_>) {
+        self.has_room = self.room.poll(context).is_ready();
+    }
+
+    /// Whether another event can be handled: the client's turn is not over, it has not left too much unread, the node has room,
+    /// and the socket is not closing.
     pub fn has_capacity(&self) -> bool {
-        self.may_answer(UNREAD_BYTES)
+        self.has_room && self.may_answer(UNREAD_BYTES)
     }
 
     /// Whether a request can be answered: like [`has_capacity`](Self::has_capacity), but up to `max_unread` bytes may
@@ -93,8 +122,21 @@ impl<C: Carrier> ClientSocket<C> {
         self.is_closing
     }
 
-    /// How long the client has sent nothing, not even an answer to a ping.
-    pub fn silence(&self) -> Duration {
+    /// How long the client has sent nothing, not even an answer to a ping. The task is woken when that reaches one of the
+    /// `limits`, which rise.
+    pub fn silence(&mut self, limits: &[Duration], context: &mut Context<'_>) -> Duration {
+        if !self.has_room {
+            self.forgive_silence();
+        }
+        while let Some(first) = limits.first()
+            && self.silence_timer.as_mut().poll(context).is_ready()
+        {
+            // If the client sends something meanwhile, its first limit comes no earlier than this.
+            let now = Instant::now();
+            let ends = limits.iter().map(|limit| self.last_received + *limit);
+            let next = ends.filter(|end| *end > now).fold(now + *first, Instant::min);
+            self.silence_timer.as_mut().reset(next);
+        }
         self.last_received.elapsed()
     }
 
@@ -132,7 +174,16 @@ impl<C: Carrier> ClientSocket<C> {
             && !self.is_closing
         {
             self.unread_bytes += size(&frame);
-            self.outbox.push_back(frame);
+            let place = (size(&frame) > LARGE_BYTES).then(Place::current).flatten();
+            let waiting = match (frame, place) {
+                (Message::Text(text), Some(place)) => Waiting::Large(place, framed(TEXT, text.into())),
+                (Message::Binary(data), Some(place)) => Waiting::Large(place, framed(BINARY, data)),
+                (frame, _) => Waiting::Frame(frame),
+            };
+            if let Waiting::Large(_, parts) = &waiting {
+                self.shared_bytes += parts[2].len();
+            }
+            self.outbox.push_back(waiting);
         }
     }
 
@@ -161,6 +212,7 @@ impl<C: Carrier> ClientSocket<C> {
                 return Poll::Ready(ControlFlow::Break(()));
             }
         };
+        self.charge.set(self.unread_bytes - self.shared_bytes);
         if has_written {
             self.renew_time_to_read();
         }
@@ -198,16 +250,44 @@ impl<C: Carrier> ClientSocket<C> {
         let mut carrier = Pin::new(&mut self.carrier);
         let mut has_written = false;
         while !self.outbox.is_empty() && carrier.as_mut().poll_ready(context)?.is_ready() {
-            if let Some(frame) = self.outbox.pop_front() {
-                carrier.as_mut().start_send(frame)?;
+            if matches!(self.outbox.front(), Some(Waiting::Large(..)))
+                && carrier.as_mut().poll_flush(context)?.is_pending()
+            {
+                break;
+            }
+            match self.outbox.pop_front() {
+                Some(Waiting::Large(place, parts)) => place.write_directly(*parts),
+                Some(Waiting::Frame(frame)) => carrier.as_mut().start_send(frame)?,
+                None => {}
             }
             (has_written, self.is_flushed) = (true, false);
         }
         if self.outbox.is_empty() && !self.is_flushed && carrier.poll_flush(context)?.is_ready() {
-            (has_written, self.is_flushed, self.unread_bytes) = (true, true, 0);
+            (has_written, self.is_flushed, self.unread_bytes, self.shared_bytes) = (true, true, 0, 0);
         }
         Ok(has_written)
     }
+}
+
+/// The first bytes of a whole text frame, and of a binary one (RFC 6455, section 5.2).
+const TEXT: u8 = 0x81;
+const BINARY: u8 = 0x82;
+
+/// The head of a frame of at least 126 bytes, and the [parts](share) of its payload.
+fn framed(first: u8, payload: Bytes) -> Box<[Bytes; 4]> {
+    let mut head = vec![first];
+    match u16::try_from(payload.len()) {
+        Ok(len) => {
+            head.push(126);
+            head.put_u16(len);
+        }
+        Err(_) => {
+            head.push(127);
+            head.put_u64(payload.len() as u64);
+        }
+    }
+    let [beginning, shared, end] = share(payload);
+    Box::new([head.into(), beginning, shared, end])
 }
 
 fn size(frame: &Message) -> usize {
@@ -260,8 +340,8 @@ mod tests {
         }
     }
 
-    #[test]
-    fn pings_use_up_the_turn_of_a_client() {
+    #[tokio::test]
+    async fn pings_use_up_the_turn_of_a_client() {
         let mut socket = ClientSocket::new(Client, WRITE_TIMEOUT);
         let received = socket.poll_received(&mut Context::from_waker(Waker::noop()));
         assert!(received.is_pending() && socket.turn.is_over());
@@ -276,7 +356,7 @@ mod tests {
         assert!(socket.poll_written(&mut context).is_pending());
         advance(WRITE_TIMEOUT / 2).await;
         assert!(socket.poll_written(&mut context).is_pending());
-        assert_eq!(socket.silence(), Duration::ZERO);
+        assert_eq!(socket.silence(&[], &mut context), Duration::ZERO);
         advance(WRITE_TIMEOUT).await;
         assert_eq!(socket.poll_written(&mut context), Poll::Ready(ControlFlow::Break(())));
     }

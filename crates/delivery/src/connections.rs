@@ -6,12 +6,15 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bellwether::Node;
 use bellwether_access::Access;
 use rustix::process::{Resource, getrlimit};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::log_throttle::LogThrottle;
+use crate::place::Place;
+use crate::refusal::{Reason, Refusal};
 use crate::threads::serve_client;
 
 /// Default number of connections of a listener without a session: their clients have not identified themselves yet, or
@@ -23,6 +26,8 @@ const EXTRA_CONNECTIONS: usize = 64;
 /// Maximum number of file descriptors reserved for the node and the extra connections. Up to this number, a third of
 /// those that the process may open are reserved.
 const RESERVED_FILES: usize = 512;
+/// Subscribers leave this part of all connections to publishers and operators.
+const RESERVED_PARTS: usize = 8;
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
@@ -34,6 +39,7 @@ static OPEN: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 #[derive(Debug)]
 pub struct Connections {
     protocol: &'static str,
+    node: Node,
     access: Access,
     max_idle: usize,
     tasks: JoinSet<()>,
@@ -45,9 +51,10 @@ pub struct Connections {
 
 impl Connections {
     /// The connections of clients that open their sessions with `access`. `protocol` names them in the log.
-    pub fn new(protocol: &'static str, access: Access, max_idle: usize) -> Self {
+    pub fn new(protocol: &'static str, node: Node, access: Access, max_idle: usize) -> Self {
         Self {
             protocol,
+            node,
             access,
             max_idle,
             tasks: JoinSet::new(),
@@ -98,6 +105,7 @@ impl Connections {
                     Ok(client) => {
                         let extra = self.is_full().then(|| self.extra.clone());
                         let serving = Box::pin(serve(client, extra.is_some()));
+                        let serving = Box::pin(Place::serve(self.node.client_memory().clone(), serving));
                         let (place, may_join_node) = ((OPEN.clone(), extra), self.may_join_node);
                         self.tasks.spawn(async move {
                             serve_client(serving, may_join_node).await;
@@ -124,11 +132,12 @@ impl Connections {
     /// Whether the next connection is an extra one.
     fn is_full(&self) -> bool {
         let open = self.tasks.len();
-        let has_files = Arc::strong_count(&OPEN) <= max_open();
-        // The first condition usually holds, and saves counting the sessions.
-        if has_files && (open < self.max_idle || open < self.max_idle + self.access.open_sessions()) {
+        let (most, lacking) = max_open(&self.node);
+        let has_files = Arc::strong_count(&OPEN) <= most;
+        if has_files && open < self.max_idle + self.access.open_sessions() {
             return false;
         }
+        self.node.client_memory().refused.add(1);
         if let Some(occasions) = self.refusals.count(1) {
             let protocol = self.protocol;
             match has_files {
@@ -137,7 +146,7 @@ impl Connections {
                     protocol,
                     open,
                     occasions,
-                    "refusing clients: raise the limit of open files"
+                    "refusing clients: raise the limit of {lacking}"
                 ),
             }
         }
@@ -165,9 +174,27 @@ impl Connections {
     }
 }
 
-/// The number of connections for which the process may open files, without those reserved for the node.
-fn max_open() -> usize {
+/// Says whether a connection may subscribe, and so stay. If not, close it.
+///
+/// # Errors
+/// [`Reason::TooManyConnections`]: the remaining connections are for publishers and operators.
+pub fn admit_subscriber(node: &Node) -> Result<(), Refusal> {
+    let (all, lacking) = max_open(node);
+    let most = all - all / RESERVED_PARTS;
+    // Its own connection counts, and so does `OPEN` itself.
+    if Arc::strong_count(&OPEN) - 1 <= most {
+        return Ok(());
+    }
+    node.client_memory().refused.add(1);
+    let words = format!(
+        "this node has no place for more subscribers: its limit of {lacking} allows {most}; try another node, or again later"
+    );
+    Err(Refusal::new(Reason::TooManyConnections, words))
+}
+
+/// The number of connections for which the process has memory and may open files, and which of the two limits that number.
+fn max_open(node: &Node) -> (usize, &'static str) {
     let files = getrlimit(Resource::Nofile).current;
     let files = files.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX));
-    files - (files / 3).min(RESERVED_FILES)
+    (files - (files / 3).min(RESERVED_FILES), "open files").min((node.max_connections(), "memory"))
 }

@@ -73,7 +73,7 @@ impl Handover {
             .max_message_size(max_frame_bytes)
             .on_failed_upgrade(|err| tracing::debug!(%err, "client disconnected during the upgrade to a WebSocket"))
             .on_upgrade(async move |socket| {
-                let _ = self.sessions.send(Box::pin(session(socket))).await;
+                let _ = self.sessions.send(Box::pin(async move { session(socket).await })).await;
             })
     }
 }

@@ -20,17 +20,19 @@ mod connections;
 mod handover;
 mod log_throttle;
 mod session_watch;
+mod shared_output;
 mod threads;
 mod transport;
 mod turn;
 
 mod appending;
 mod assurance;
+mod changes;
 mod pending_publishes;
+mod place;
 mod publication;
 mod publish_options;
 mod publish_receipt;
-mod reach_watch;
 
 mod beginning;
 mod client_subscription;
@@ -50,12 +52,13 @@ pub use bellwether::subscriptions::{ResumeToken, ResumeTokenError};
 pub use self::appending::append;
 pub use self::assurance::Assurance;
 pub use self::beginning::{Beginning, BeginningError};
+pub use self::changes::Changes;
 pub use self::client_socket::{Carrier, ClientSocket};
 pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
 };
 pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
-pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS};
+pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber};
 pub use self::denied_copies::DeniedTopics;
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,
@@ -65,16 +68,17 @@ pub use self::job_json::JobJson;
 pub use self::log_throttle::LogThrottle;
 pub use self::notice::notice;
 pub use self::pending_publishes::{Outcome, PendingPublishes};
+pub use self::place::{Charge, Place, Room};
 pub use self::publication::{
     Publication, check_destination, check_json_depth, check_not_of_process, max_payload_bytes, without_byte_order_mark,
 };
 pub use self::publish_options::{OptionText, PublishOptions};
 pub use self::publish_receipt::PublishReceipt;
-pub use self::reach_watch::ReachWatch;
 pub use self::ready_set::ReadySet;
 pub use self::redefining::{Selecting, may_define};
 pub use self::refusal::{Reason, Refusal};
-pub use self::session_watch::SessionWatch;
+pub use self::session_watch::{SessionWatch, announce_changes};
+pub use self::shared_output::{SHARED_FROM_BYTES, share};
 pub use self::threads::{MovingStream, serve_on_threads};
 pub use self::transport::Transport;
 pub use self::turn::Turn;

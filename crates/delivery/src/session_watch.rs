@@ -1,34 +1,59 @@
 //! Checks whether the client of an open stream or socket still has its access.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bellwether::{Delivery, Timestamp};
-use bellwether_access::{Caller, PolicyWatch, Session};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use bellwether::{Delivery, Node, Timestamp};
+use bellwether_access::{Access, Caller, PolicyWatch, Session};
+use tokio::time::{Sleep, sleep};
 
+use crate::changes::Changes;
 use crate::refusal::Refusal;
 
-/// Interval of the checks.
+/// Interval at which a listener looks for changes. Its clock counts as changed if it has jumped by as much.
 const CHECK_PERIOD: Duration = Duration::from_millis(500);
+/// Longest timer for the expiry of a token.
+const MAX_WAIT: Duration = Duration::from_hours(24);
 
-/// The session of one open stream or socket, and the timer of its next check.
+/// Wakes all clients when blocked names, the clock or the listener's own `version` have changed, so that idle clients need no
+/// timers. Never returns.
+pub async fn announce_changes<V: PartialEq>(node: &Node, access: &Access, version: impl Fn() -> V) {
+    let (team, mut ticks) = (node.alerts().team(), node.interval(CHECK_PERIOD));
+    let versions = || (team.version(), version());
+    // Timers stand still while the host is suspended, so that counts as a jump, too.
+    let offset_ms = || Timestamp::now().as_millis() - node.uptime().as_millis() as i64;
+    let mut seen = (versions(), offset_ms());
+    loop {
+        ticks.tick().await;
+        let now = (versions(), offset_ms());
+        if now.0 != seen.0 || Duration::from_millis(now.1.abs_diff(seen.1)) >= CHECK_PERIOD {
+            seen = now;
+            access.announce_change();
+        }
+    }
+}
+
+/// The session of one open stream or socket, and what makes its next check due.
 #[derive(Debug)]
 pub struct SessionWatch {
     session: Arc<Session>,
-    checks: Interval,
+    changes: Changes,
+    /// `None` for a client without a token.
+    expiry: Option<Pin<Box<Sleep>>>,
     policy: PolicyWatch,
 }
 
 impl SessionWatch {
-    /// Watches a session. Its first check is due after half a second.
+    /// Watches a session. It is checked at the first poll.
     pub fn new(session: Arc<Session>) -> Self {
-        let mut checks = interval_at(Instant::now() + CHECK_PERIOD, CHECK_PERIOD);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut changes = session.caller().changes();
+        changes.mark_changed();
         Self {
             session,
-            checks,
+            changes: Changes::new(changes),
+            expiry: None,
             policy: PolicyWatch::default(),
         }
     }
@@ -38,16 +63,26 @@ impl SessionWatch {
         &self.session
     }
 
-    /// Ready with an error once the client's credentials are no longer valid. Until then it wakes the task for each
-    /// check.
+    /// Ready with an error once the client's credentials are no longer valid. Until then it wakes the task when access has changed.
     pub fn poll_unauthenticated(&mut self, context: &mut Context<'_>) -> Poll<Refusal> {
-        while self.checks.poll_tick(context).is_ready() {
+        while self.is_due(context) {
             let caller = self.session.caller();
             if let Err(err) = caller.check(Timestamp::now()) {
                 return Poll::Ready(Refusal::unauthenticated(err, Some(caller.name())));
             }
         }
         Poll::Pending
+    }
+
+    /// Whether the session has to be [checked](Caller::check) now. The task is woken only once this has returned false.
+    pub fn is_due(&mut self, context: &mut Context<'_>) -> bool {
+        let has_expired = |timer: &mut Pin<Box<Sleep>>| timer.as_mut().poll(context).is_ready();
+        let is_due = self.expiry.as_mut().is_some_and(has_expired) || self.changes.has_changed(context);
+        if is_due {
+            let left = self.session.caller().expires_in(Timestamp::now());
+            self.expiry = left.map(|left| Box::pin(sleep(left.clamp(CHECK_PERIOD / 5, MAX_WAIT))));
+        }
+        is_due
     }
 
     /// Ready with an error once the client's credentials are no longer valid, or `check_access` fails. `check_access`

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
-use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS};
+use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, announce_changes};
 use bellwether_mesh::BoxFuture;
 use bellwether_outside::Endpoints;
 use hyper_util::service::TowerToHyperService;
@@ -21,6 +21,7 @@ use crate::api::Api;
 use crate::http::connection;
 use crate::http::guard::{OtherOrigins, OwnHosts};
 use crate::http::listener::{AcceptedConnection, BoundListener, Listener, TeamListener, Tls};
+use crate::http::output::Answers;
 use crate::http::request_timer::IdleConnections;
 use crate::http::socket_file::{SocketError, SocketFile};
 use crate::monitoring::circuit_breaker;
@@ -209,7 +210,7 @@ impl Gateway {
             let team = self.team.map(TeamListener::listen).transpose().map_err(ServeError)?;
             access.block_where(node.alerts().team().block_check());
             let api = Api {
-                node,
+                node: node.clone(),
                 access: access.clone(),
                 control: self.control,
                 endpoints: self.endpoints,
@@ -217,18 +218,22 @@ impl Gateway {
                 dropped_log_lines: self.dropped_log_lines,
             };
             circuit_breaker::answer_nodes(&api.node);
-            let router = TowerToHyperService::new(api.router(self.hosts, team_host, self.origins));
+            let router = (
+                TowerToHyperService::new(api.router(self.hosts, team_host, self.origins)),
+                Answers::new(node.clone()),
+            );
             let serve_all = |protocol, listeners: Vec<Listener>, max_idle| {
                 let (router, stop, idle) = (router.clone(), &stop, Arc::new(IdleConnections::new(max_idle)));
                 let serve = move |client: AcceptedConnection, is_extra: bool| {
                     connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())
                 };
-                let connections = Connections::new(protocol, access.clone(), max_idle);
+                let connections = Connections::new(protocol, node.clone(), access.clone(), max_idle);
                 connections.serve(listeners, Listener::poll_accept, serve, stop, STOP_WAIT)
             };
             tokio::join!(
                 serve_all("HTTP", listeners, self.max_idle),
-                serve_all("HTTP at team_url", Vec::from_iter(team), TEAM_IDLE_CONNECTIONS)
+                serve_all("HTTP at team_url", Vec::from_iter(team), TEAM_IDLE_CONNECTIONS),
+                stop.run_until_cancelled(announce_changes(&node, &access, || ()))
             );
             Ok(())
         })

@@ -8,6 +8,7 @@ pub(crate) mod credentials;
 pub(crate) mod guard;
 pub(crate) mod lingering;
 pub(crate) mod listener;
+pub(crate) mod output;
 pub(crate) mod request;
 pub(crate) mod request_timer;
 pub(crate) mod response;

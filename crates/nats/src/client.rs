@@ -193,6 +193,29 @@ impl Client {
         self.has_written = true;
     }
 
+    /// Bytes of output that wait, and are not shared with other clients.
+    pub(crate) fn unwritten(&self) -> usize {
+        self.output.own_bytes()
+    }
+
+    /// The session of a client that needs [ticks](Self::on_tick) only for its pings, and when access or the listener has changed.
+    pub(crate) fn idle_session(&self) -> Option<&Arc<Session>> {
+        let waits =
+            self.hold.is_some() || self.jetstream.is_some() || !self.confirmations.is_empty() || self.is_leaving;
+        self.session
+            .as_ref()
+            .filter(|_| !waits && self.output.is_empty() && !self.has_written)
+    }
+
+    pub(crate) fn until_ping(&self) -> Duration {
+        self.own_pings.due_at().saturating_sub(self.server.now())
+    }
+
+    /// The client was idle until now, so its time to read begins only now.
+    pub(crate) fn on_active(&mut self) {
+        self.progress_at = self.server.now();
+    }
+
     /// Checks timeouts, permissions and pings. While the client's input is held back, its silence means nothing.
     pub(crate) fn on_tick(&mut self, context: &mut Context<'_>) {
         let now = self.server.now();

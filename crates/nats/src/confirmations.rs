@@ -61,6 +61,10 @@ impl Confirmations {
         self.leaving.remove(&subscription);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.missing.is_empty()
+    }
+
     /// Whether a subscription is not confirmed yet.
     pub(crate) fn is_missing(&self, subscription: u64) -> bool {
         self.missing.contains_key(&subscription)

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
+use bellwether_delivery::{Charge, Room, SessionWatch};
 use bellwether_message::BatchBuilder;
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -17,7 +18,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::client::Client;
 
-/// How often a client's timeouts, permissions and pings are checked.
+/// How often a client's timeouts, permissions and pings are checked, unless it is idle.
 const TICK: Duration = Duration::from_millis(500);
 /// Buffer space for one read; a larger message gets as much as it needs.
 const READ_BYTES: usize = 64 * 1024;
@@ -45,9 +46,17 @@ pub(crate) async fn serve(
         has_more_input: false,
         is_flushed: true,
         is_blocked: false,
+        room: Room::current(),
         events: Events::new(urls, stop, disconnect_after),
     };
-    let served = poll_fn(|context| connection.poll(context)).await;
+    let mut charge = Charge::new(0);
+    let served = poll_fn(|context| {
+        let served = connection.poll(context);
+        charge.set(connection.client.unwritten());
+        connection.events.resume_ticks(&mut connection.client);
+        served
+    });
+    let served = served.await;
     let Connection { mut client, socket, .. } = connection;
     // Ending thousands of subscriptions takes a while, so other clients have their turns in between.
     while client.drop_next_subscription() {
@@ -66,8 +75,9 @@ struct Connection<S> {
     has_more_input: bool,
     is_flushed: bool,
     /// Whether the socket takes no more output. Deliveries then still move to the client's own buffer, up to its limit,
-    /// so that the node's buffers stay empty.
+    /// so that the node's buffers stay empty, unless memory for clients is short.
     is_blocked: bool,
+    room: Room,
     events: Events,
 }
 
@@ -87,7 +97,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             };
             let has_appended = self.client.poll_appends(context);
-            let has_taken = self.takes_deliveries() && self.client.pump();
+            let has_room = self.room.poll(context).is_ready();
+            let has_taken = has_room && self.takes_deliveries() && self.client.pump();
             let has_answered = self.client.poll_pings(context) | self.client.pump_jetstream();
             let has_written = self.poll_write(context)?;
             if self.client.is_closing() {
@@ -97,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if has_read || has_appended || has_taken || has_answered || has_written {
                 continue;
             }
-            if !self.takes_deliveries() {
+            if !has_room || !self.takes_deliveries() {
                 return Poll::Pending;
             }
             ready!(self.client.poll_woken(context));
@@ -105,7 +116,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn takes_deliveries(&self) -> bool {
-        self.is_blocked || !self.client.has_enough()
+        (self.is_blocked && !self.room.is_short()) || !self.client.has_enough()
     }
 
     /// Carries out the client's operations, and reads more input after the last one. Returns whether there was any.
@@ -182,6 +193,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 /// poll them.
 struct Events {
     ticks: Interval,
+    /// Set while the client is idle, and its next tick is put off until its next ping.
+    idle: Option<SessionWatch>,
     urls: Pin<Box<dyn Future<Output = UrlsWatch> + Send>>,
     /// `None` once it was cancelled.
     stop: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
@@ -210,6 +223,7 @@ impl Events {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             ticks,
+            idle: None,
             urls: Box::pin(changed(urls)),
             stop: Some(Box::pin(stop.cancelled_owned())),
             disconnect_after,
@@ -232,9 +246,25 @@ impl Events {
         }
     }
 
+    /// Lets the ticks go on if the client is no longer idle, or has another session.
+    fn resume_ticks(&mut self, client: &mut Client) {
+        let is_idle = |watch: &SessionWatch| client.idle_session().is_some_and(|it| Arc::ptr_eq(it, watch.session()));
+        if self.idle.take_if(|watch| !is_idle(watch)).is_some() {
+            client.on_active();
+            self.ticks.reset();
+        }
+    }
+
     fn poll_all(&mut self, client: &mut Client, context: &mut Context<'_>) {
-        while self.ticks.poll_tick(context).is_ready() {
+        while self.ticks.poll_tick(context).is_ready() || self.idle.as_mut().is_some_and(|watch| watch.is_due(context))
+        {
             client.on_tick(context);
+            self.resume_ticks(client);
+            if let Some(session) = client.idle_session().filter(|_| !client.is_closing()) {
+                // A new watch is due at once, so no change is missed in between.
+                self.idle.get_or_insert_with(|| SessionWatch::new(session.clone()));
+                self.ticks.reset_after(client.until_ping().max(TICK));
+            }
         }
         while let Poll::Ready(urls) = self.urls.as_mut().poll(context) {
             self.urls = Box::pin(changed(urls));

@@ -41,6 +41,9 @@ pub(crate) enum Fault {
     /// The principal has reached its limit of connections.
     #[error("Maximum Connections Exceeded: limits.connections is {0}")]
     PrincipalConnections(u32),
+    /// The remaining connections are for publishers and operators.
+    #[error("Maximum Connections Exceeded: {0}")]
+    Subscribers(String),
     /// Headers and payload are larger than `INFO` allows.
     #[error("Maximum Payload Violation: max_payload is {0}")]
     Payload(usize),
@@ -89,6 +92,7 @@ impl Fault {
             Self::Stale
             | Self::Connections
             | Self::PrincipalConnections(_)
+            | Self::Subscribers(_)
             | Self::MayNotPublish(_)
             | Self::MayNotSubscribe(_)
             | Self::MayNotJoin(..)

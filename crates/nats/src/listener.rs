@@ -9,7 +9,7 @@ use std::time::Duration;
 use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
-use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream};
+use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream, announce_changes, max_payload_bytes};
 use bellwether_mesh::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -148,7 +148,8 @@ impl Nats {
             let own_url = self.settings.advertise.iter().cloned().collect::<Urls>();
             let (urls_sender, urls) = watch::channel(own_url);
             let announcing = announce::run(node.clone(), self.settings.advertise.clone(), urls_sender);
-            let connections = Connections::new("NATS", access.clone(), self.settings.max_idle).may_join_node();
+            let connections =
+                Connections::new("NATS", node.clone(), access.clone(), self.settings.max_idle).may_join_node();
             let within = self.settings.drain + STOP_WAIT;
             let server = Arc::new(ServerContext::new(node, access, self.settings, self.local_addr, urls));
             exchange::load(&server);
@@ -176,9 +177,15 @@ impl Nats {
                     .await;
                 served.cancel();
             };
+            // What `Client::on_tick` compares.
+            let versions = || {
+                let definitions = shared.definitions().register.changes();
+                (definitions, shared.awaited.additions(), max_payload_bytes(&shared.node))
+            };
             tokio::join!(
                 serving,
                 stop.run_until_cancelled(announcing),
+                served.run_until_cancelled(announce_changes(&shared.node, &shared.access, versions)),
                 exchange::run(&shared, &served),
                 moving::run(&shared, journal, (&stop, &served))
             );

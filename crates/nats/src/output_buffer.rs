@@ -5,6 +5,9 @@
 
 use std::collections::VecDeque;
 
+use bellwether_delivery::{SHARED_FROM_BYTES, share};
+use bytes::Bytes;
+
 /// A chunk of this size takes no further message.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of chunks that one system call writes. The deliveries of one turn of a client fit into them.
@@ -16,38 +19,66 @@ const MAX_SPARE_BYTES: usize = 2 * CHUNK_BYTES;
 /// Chunks that are kept to be reused.
 const MAX_SPARES: usize = WRITTEN_CHUNKS;
 
+#[derive(Debug)]
+enum Chunk {
+    Own(Vec<u8>),
+    /// The [parts](share) of a large chunk.
+    Beginning(Bytes),
+    Shared(Bytes),
+    End(Bytes),
+}
+
+impl Chunk {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Own(bytes) => bytes,
+            Self::Beginning(bytes) | Self::Shared(bytes) | Self::End(bytes) => bytes,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct OutputBuffer {
-    chunks: VecDeque<Vec<u8>>,
+    chunks: VecDeque<Chunk>,
     /// Bytes of the first chunk that are written already.
     written: usize,
     bytes: usize,
+    /// The size of the shared chunks.
+    shared_bytes: usize,
     spares: Vec<Vec<u8>>,
 }
 
 impl OutputBuffer {
     /// Appends one whole message.
     pub(crate) fn add<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-        if self.chunks.back().is_none_or(|chunk| chunk.len() >= CHUNK_BYTES) {
+        if !matches!(self.chunks.back(), Some(Chunk::Own(chunk)) if chunk.len() < CHUNK_BYTES) {
             let is_first = self.chunks.is_empty();
             let chunk = self.spares.pop().unwrap_or_else(|| match is_first {
                 true => Vec::new(),
                 false => Vec::with_capacity(CHUNK_CAPACITY),
             });
-            self.chunks.push_back(chunk);
+            self.chunks.push_back(Chunk::Own(chunk));
         }
-        let Some(chunk) = self.chunks.back_mut() else {
+        let Some(Chunk::Own(chunk)) = self.chunks.back_mut() else {
             return write(&mut Vec::new());
         };
         let before = chunk.len();
         let result = write(chunk);
         self.bytes = (self.bytes + chunk.len()).saturating_sub(before);
+        if chunk.len() >= SHARED_FROM_BYTES {
+            let [beginning, shared, end] = share(std::mem::take(chunk).into());
+            self.shared_bytes += shared.len();
+            self.chunks.pop_back();
+            let parts = [Chunk::Beginning(beginning), Chunk::Shared(shared), Chunk::End(end)];
+            self.chunks
+                .extend(parts.into_iter().filter(|part| !part.bytes().is_empty()));
+        }
         result
     }
 
     /// The next bytes to write; empty if everything was written.
     pub(crate) fn front(&self) -> &[u8] {
-        let chunk = self.chunks.front().map(Vec::as_slice).unwrap_or_default();
+        let chunk = self.chunks.front().map(Chunk::bytes).unwrap_or_default();
         chunk.get(self.written..).unwrap_or_default()
     }
 
@@ -55,7 +86,7 @@ impl OutputBuffer {
     pub(crate) fn parts(&self) -> [&[u8]; WRITTEN_CHUNKS] {
         std::array::from_fn(|nth| match nth {
             0 => self.front(),
-            _ => self.chunks.get(nth).map(Vec::as_slice).unwrap_or_default(),
+            _ => self.chunks.get(nth).map(Chunk::bytes).unwrap_or_default(),
         })
     }
 
@@ -63,11 +94,15 @@ impl OutputBuffer {
     pub(crate) fn advance(&mut self, bytes: usize) {
         self.written += bytes;
         self.bytes = self.bytes.saturating_sub(bytes);
-        while let Some(mut chunk) = self.chunks.pop_front_if(|chunk| chunk.len() <= self.written) {
-            self.written -= chunk.len();
-            if chunk.capacity() <= MAX_SPARE_BYTES && self.spares.len() < MAX_SPARES {
-                chunk.clear();
-                self.spares.push(chunk);
+        while let Some(chunk) = self.chunks.pop_front_if(|chunk| chunk.bytes().len() <= self.written) {
+            self.written -= chunk.bytes().len();
+            match chunk {
+                Chunk::Own(mut chunk) if chunk.capacity() <= MAX_SPARE_BYTES && self.spares.len() < MAX_SPARES => {
+                    chunk.clear();
+                    self.spares.push(chunk);
+                }
+                Chunk::Shared(shared) => self.shared_bytes -= shared.len(),
+                _ => {}
             }
         }
     }
@@ -81,14 +116,26 @@ impl OutputBuffer {
         self.bytes
     }
 
+    /// The bytes that only this client holds.
+    pub(crate) fn own_bytes(&self) -> usize {
+        let is_in_shared = matches!(self.chunks.front(), Some(Chunk::Shared(_)));
+        self.bytes + if is_in_shared { self.written } else { 0 } - self.shared_bytes
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.bytes == 0
     }
 
     /// Drops all chunks but the first, which may be written in part.
     pub(crate) fn drop_unstarted(&mut self) {
-        self.chunks.truncate(1);
-        self.bytes = self.front().len();
+        let goes_on = |chunk: &&Chunk| matches!(chunk, Chunk::Shared(_) | Chunk::End(_));
+        let kept = 1 + self.chunks.iter().skip(1).take_while(goes_on).count();
+        for chunk in self.chunks.drain(kept.min(self.chunks.len())..) {
+            self.bytes -= chunk.bytes().len();
+            if let Chunk::Shared(shared) = chunk {
+                self.shared_bytes -= shared.len();
+            }
+        }
     }
 }
 

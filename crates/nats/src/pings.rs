@@ -38,6 +38,11 @@ impl Pings {
         self.next = now + self.interval;
     }
 
+    /// When the next action is due, unless there is input.
+    pub(crate) fn due_at(&self) -> Duration {
+        self.next
+    }
+
     /// Returns the action that is due at this time.
     pub(crate) fn on_tick(&mut self, now: Duration) -> Due {
         if now < self.next {

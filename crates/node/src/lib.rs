@@ -95,6 +95,8 @@ pub use self::node::{Node, StartError};
 pub use bellwether_message::views::LiveReport;
 
 #[doc(hidden)]
+pub use bellwether_broker::ClientMemory;
+#[doc(hidden)]
 pub use bellwether_reporting::audit;
 #[doc(hidden)]
 pub use bellwether_reporting::trends;

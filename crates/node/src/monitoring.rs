@@ -1,5 +1,6 @@
 //! Reports, problems and snapshots.
 
+mod clients;
 pub(crate) mod disk_alerts;
 pub(crate) mod os_process;
 pub(crate) mod problems;

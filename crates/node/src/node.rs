@@ -100,6 +100,7 @@ impl Node {
     /// passed [`Config::check`].
     pub fn take_over(&self, older: &Config, newer: &Config) {
         self.inner.stop.take_timeouts(newer);
+        self.set_client_memory(newer);
         let settings = older.instances.iter().zip(&newer.instances);
         for (instance, (old, new)) in Instance::ALL.into_iter().zip(settings) {
             if old != new {

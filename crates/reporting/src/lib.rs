@@ -26,3 +26,5 @@ pub mod trends;
 
 pub use self::context::InstanceInfo;
 pub use self::node::ReportingNode;
+#[doc(hidden)]
+pub use self::reporters::health::usable_memory;

@@ -7,7 +7,7 @@ mod bus;
 mod clock;
 mod duplicates;
 mod expiries;
-mod health;
+pub(crate) mod health;
 pub(crate) mod lives;
 mod members;
 mod meshes;

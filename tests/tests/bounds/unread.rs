@@ -1,12 +1,8 @@
 //! A NATS client asks for much and reads nothing. It holds at most `queued_bytes`, and gets everything once it reads.
 
-use std::time::Duration;
-
-use tokio::time::sleep;
-
 use crate::clients::NatsClient;
 use crate::server::{Server, owner};
-use crate::{ALLOCATOR, MIB, peak_of};
+use crate::{MIB, peak_of, settled};
 
 /// The default of `queued_bytes`, and what reads take while they run.
 const BOUND: usize = (64 + 32) * MIB;
@@ -22,15 +18,6 @@ async fn server() -> Server {
         .prepare((0..MESSAGES).map(|nth| format!("js.{nth} {payload}")))
         .await;
     server
-}
-
-/// Waits until the memory of the process has stopped growing.
-async fn settled() {
-    let mut before = 0;
-    while ALLOCATOR.peak_usage() > before + MIB {
-        before = ALLOCATOR.peak_usage();
-        sleep(Duration::from_secs(1)).await;
-    }
 }
 
 /// Sends all requests, waits, and then reads until `expected` large messages have come.

@@ -100,6 +100,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         SiteCertificateExpiring => scene!(programs::one_shows_an_old_certificate),
         ReloadRefused => scene!(settings::have_a_wrong_key),
         JournalNotShipped => scene!(programs::the_shipper_is_stopped),
+        ClientsLimited => scene!(programs::one_is_refused),
         TokenExpiring => scene!(programs::one_has_an_old_token),
         BusVolumeHigh => scene!(programs::one_floods),
         BusConsumerLagging | BusConsumerDisconnected | MessagesDropped => scene!(programs::read_too_slowly),

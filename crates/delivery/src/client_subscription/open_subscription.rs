@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use super::cursor::Cursor;
 use super::{Subscribed, SubscriptionEvent, SubscriptionFilter};
 use crate::beginning::Beginning;
-use crate::reach_watch::ReachWatch;
+use crate::changes::Changes;
 use crate::refusal::{Reason, Refusal};
 
 /// Deliveries taken from one instance before the next one gets its turn.
@@ -31,7 +31,7 @@ pub(super) struct OpenSubscription {
     taken_in_turn: usize,
     /// Resolves when the subscriptions are live on every node. `None` once that has been reported.
     live: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    reach: ReachWatch,
+    reach: Changes,
     /// Whether a busy subscription is to look at its reach before the next delivery.
     is_reach_due: bool,
     /// `None` if no resume tokens are needed.
@@ -84,7 +84,7 @@ impl OpenSubscription {
             subscriptions.push(subscription);
         }
         // Before the report, so that no change in between is missed.
-        let reach = ReachWatch::new(node);
+        let reach = Changes::new(node.watch_reach());
         let subscribed = Subscribed::now(node, filter.scope, &subscriptions, false);
         let this = Self {
             node: node.clone(),

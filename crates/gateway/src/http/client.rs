@@ -2,7 +2,6 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::header::{USER_AGENT, WWW_AUTHENTICATE};
@@ -16,9 +15,6 @@ use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credential
 use bellwether_delivery::{Reason, Refusal, Transport};
 
 use crate::http::credentials::take_token;
-
-/// How often a request that waits, such as for a job, checks whether its client is blocked.
-const BLOCK_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The authenticated client of a request. Handlers take it as an argument. Its session, and with it the usage that
 /// counts towards the client's limits, lasts as long as a handler keeps a clone.
@@ -100,10 +96,11 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
     let is_operator = is_from_operator(request.uri(), request.headers());
     let session = token.and_then(|token| {
         let caller = peer.authenticate(&access, token.as_deref())?;
-        Ok(match is_operator {
-            true => caller.open_operator_session()?,
-            false => caller.open_session()?,
-        })
+        let opened = match is_operator {
+            true => caller.open_operator_session(),
+            false => caller.open_session(),
+        };
+        Ok(opened.inspect_err(|_| node.client_memory().refused.add(1))?)
     });
     match session {
         Ok(session) => {
@@ -124,8 +121,10 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
 
 /// Waits until the name of a client is blocked. Once an answer has begun, its stream watches that.
 async fn blocked(caller: &Caller) -> Refusal {
+    let mut changes = caller.changes();
     while !caller.is_blocked() {
-        tokio::time::sleep(BLOCK_CHECK_EVERY).await;
+        // The caller keeps the sender.
+        let _ = changes.changed().await;
     }
     Refusal::unauthenticated(AuthenticateError::Blocked, Some(caller.name()))
 }

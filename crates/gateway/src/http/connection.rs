@@ -9,7 +9,7 @@ use axum::Router;
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::IntoResponse;
-use bellwether_delivery::{Handover, Reason, Refusal, Transport};
+use bellwether_delivery::{Handover, Reason, Refusal, Transport, admit_subscriber};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -23,6 +23,7 @@ use tracing::Instrument;
 use crate::http::client::is_from_operator;
 use crate::http::lingering::{self, LentStream};
 use crate::http::listener::AcceptedConnection;
+use crate::http::output::{Answers, needed_mib};
 use crate::http::request_timer::{HEADER_TIMEOUT, IDLE_TIMEOUT, IdleConnections, RequestTimer};
 
 /// Time for a client beyond the limits to send its request, which is the only one, and time until its connection ends.
@@ -34,11 +35,14 @@ const LAST_REQUEST_WITHIN: Duration = Duration::from_millis(200);
 /// Buffer per connection and direction. Large enough for a subscription to the maximum number of patterns.
 const CONNECTION_BUFFER_BYTES: usize = 128 * 1024;
 
+/// The paths at which clients subscribe or work, and so keep their connections.
+const STAYING_PATHS: [&str; 4] = ["/v1/subscribe", "/v1/socket", "/socket/websocket", "/v1/work/"];
+
 /// Serves a client until it disconnects or `stop` is cancelled. If it is beyond the limits (`is_extra`), only a probe
 /// or an operator is served.
 pub(crate) fn serve(
     client: AcceptedConnection,
-    router: TowerToHyperService<Router>,
+    router: (TowerToHyperService<Router>, Answers),
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
@@ -55,7 +59,7 @@ pub(crate) fn serve(
 
 async fn serve_client(
     client: AcceptedConnection,
-    router: TowerToHyperService<Router>,
+    router: (TowerToHyperService<Router>, Answers),
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
@@ -94,7 +98,7 @@ async fn serve_requests(
     stream: LentStream,
     peer: Transport,
     handover: Handover,
-    router: TowerToHyperService<Router>,
+    (router, answers): (TowerToHyperService<Router>, Answers),
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: &CancellationToken,
@@ -112,18 +116,21 @@ async fn serve_requests(
     let (stopping, is_subscriber) = (stop.clone(), Arc::new(AtomicBool::new(false)));
     let has_subscribed = is_subscriber.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let is_refused = is_extra && !is_from_operator(request.uri(), request.headers());
+        let (uri, needed_mib) = (request.uri(), needed_mib(&request));
+        let stays = needed_mib.is_some() && STAYING_PATHS.iter().any(|beginning| uri.path().starts_with(beginning));
+        let admitted = match (is_extra || stays) && !is_from_operator(uri, request.headers()) {
+            true if is_extra => Err(too_many_connections(places)),
+            true => admit_subscriber(&answers.node),
+            false => Ok(()),
+        };
         has_subscribed.store(request.uri().path() == "/v1/subscribe", Ordering::Relaxed);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(handover.clone());
-        let served = match is_refused {
-            false => Ok(router.call(request)),
-            true => Err(too_many_connections(places)),
-        };
-        let is_last = stopping.is_cancelled();
+        let served = admitted.map(|()| router.call(request));
+        let (answers, is_last) = (answers.clone(), stopping.is_cancelled() || served.is_err());
         async move {
             let mut response = match served {
-                Ok(served) => served.await?,
+                Ok(served) => answers.counted(needed_mib, served).await,
                 Err(err) => err.into_response(),
             };
             if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -138,6 +145,8 @@ async fn serve_requests(
         .timer(timer)
         .header_read_timeout(idle_timeout)
         .keep_alive(!is_extra)
+        // Otherwise, large answers may be copied into a buffer that never shrinks.
+        .writev(true)
         .max_buf_size(CONNECTION_BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
@@ -163,8 +172,8 @@ async fn serve_requests(
 
 fn too_many_connections(places: usize) -> Refusal {
     let words = format!(
-        "this node has no place for more clients: {places} connections are idle, which is the maximum, or it may not \
-         open more files; try again later"
+        "this node has no place for more clients: {places} connections are idle, which is the maximum, or it lacks \
+         memory or may not open more files; try again later"
     );
     Refusal::new(Reason::TooManyConnections, words)
 }

@@ -2,7 +2,7 @@
 //! batch.
 //!
 //! The connection pulls from them, so items are rendered only as fast as the client reads, and nothing else is buffered
-//! here. The client's access is checked twice a second. If it is lost, the stream ends with an error.
+//! here. If the client loses its access, the stream ends with an error.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -32,7 +32,7 @@ list_routes! {
     ///   see them or because they are too many, and whether this node has yet to join its mesh
     /// Series = {name component host topic reporting_node unit: text, labels: {*: text}, value: number|null,
     ///   last_report: time|null, min? mean? max?: (number|null)[]}
-    GET "/v1/series" series = list, errors BadQuery;
+    GET "/v1/series" series = list, errors BadQuery NoRoom;
 }
 
 #[derive(Debug, Deserialize)]

@@ -58,7 +58,10 @@ impl Client {
         })?;
         // Closes the earlier session of this connection first, which would count towards the limit.
         self.session = None;
-        let session = caller.open_session().map_err(|err| match err {
+        let opened = caller
+            .open_session()
+            .inspect_err(|_| self.server.node.client_memory().refused.add(1));
+        let session = opened.map_err(|err| match err {
             LimitExceeded::Connections { limit } => Fault::PrincipalConnections(limit),
             _ => Fault::Connections,
         })?;

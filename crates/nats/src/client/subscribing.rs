@@ -3,6 +3,7 @@
 use std::task::Context;
 
 use bellwether::SubscribeError;
+use bellwether_delivery::admit_subscriber;
 
 use super::{Client, Hold, Outcome};
 use crate::fault::{Fault, Quoted};
@@ -34,6 +35,9 @@ impl Client {
         let Some(session) = &self.session else {
             return Err(Fault::Authorization);
         };
+        if self.subscriptions.is_empty() {
+            admit_subscriber(&self.server.node).map_err(|refusal| Fault::Subscribers(refusal.words().to_owned()))?;
+        }
         let permit = match session.permit_subscription() {
             Ok(permit) => permit,
             Err(_) if self.subscriptions.is_finishing() => return Ok(Outcome::Retry(Hold::Finishing)),

@@ -8,6 +8,7 @@ use bellwether_store::DiskTrouble;
 use bellwether_streams::StreamName;
 use serde_json::json;
 
+use super::clients::Shortage;
 use crate::node::Node;
 
 /// Time between two checks.
@@ -69,8 +70,10 @@ impl Node {
 pub(crate) async fn report(node: &Node) {
     report_unwritable(node);
     let (mut alerts, mut ticks) = (DiskAlerts::default(), node.interval(PERIOD));
+    let mut shortage = Shortage::default();
     loop {
         ticks.tick().await;
+        shortage.check(node);
         alerts.check(node);
         alerts.check_history(node);
         // The previous epoch may not have stored these alerts, so this node may hear of them only after its start.

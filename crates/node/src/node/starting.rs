@@ -76,6 +76,7 @@ impl Node {
             });
             inner.stop.take_timeouts(&config);
             let node = Self { inner };
+            node.set_client_memory(&config);
             let tasks = node.supervisor();
             tasks.spawn_forever("publish later", keeper.run(node.clone()));
             problems::report_former_names(&node);

@@ -82,6 +82,11 @@ impl Team {
         }
     }
 
+    /// A number that changes whenever the blocked names may have changed.
+    pub fn version(&self) -> u64 {
+        self.node.uses.read().register().changes()
+    }
+
     /// Blocks a name, and waits for up to 2 s until the running nodes have stored that. A blocked name is blocked anew,
     /// which overrides an earlier lifting on the other side of a cut.
     ///

@@ -18,6 +18,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use self::alerting::Watches;
+pub use self::sampler::usable_memory;
 use self::sampler::{Sample, Sampler};
 use crate::context::ticks::every;
 use crate::integration::Integration;

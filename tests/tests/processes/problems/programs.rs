@@ -142,6 +142,14 @@ pub(super) async fn read_too_slowly(mut stage: Stage) {
     check(&mut stage, keys, async |_| drop(clients)).await;
 }
 
+pub(super) async fn one_is_refused(mut stage: Stage) {
+    stage.configure("a", "limits.connections = 1");
+    stage.join("w a").await;
+    let subscribe = "GET /v1/subscribe?pattern=events/orders";
+    let clients = Clients::of(stage.node("a").http()).repeat(subscribe).repeat(subscribe);
+    check(&mut stage, "clients_limited:a", async |_| drop(clients)).await;
+}
+
 pub(super) async fn one_floods(mut stage: Stage) {
     stage.configure("a", "alerting.volume_floor = 20");
     stage.join("w a").await;

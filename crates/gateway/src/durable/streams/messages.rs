@@ -13,7 +13,7 @@ use bellwether::streams::{
 };
 use bellwether::{Node, Pattern};
 use bellwether_access::{Caller, Permit};
-use bellwether_delivery::{ReachWatch, Reason, Refusal, may_receive_all, may_receive_stored};
+use bellwether_delivery::{Changes, Charge, Reason, Refusal, may_receive_all, may_receive_stored};
 use bellwether_message::json::JsonWriter;
 use serde::Serialize;
 use serde_json::json;
@@ -87,12 +87,14 @@ pub(crate) async fn read(
         next: ReusableBoxFuture::new(next(reader)),
         after,
         lineage: None,
-        reach: ReachWatch::new(&api.node),
+        reach: Changes::new(api.node.watch_reach()),
         is_cut_off: false,
         node: api.node.clone(),
         streams,
         info,
         patterns,
+        page_bytes: 0,
+        charge: Charge::new(0),
         _permit: permit,
     };
     Ok(stream::respond(following, format, &client))
@@ -231,7 +233,7 @@ struct Following {
     after: u64,
     /// The lineage of that message, also as text.
     lineage: Option<(Lineage, String)>,
-    reach: ReachWatch,
+    reach: Changes,
     /// Whether the client was last told that new messages may not arrive.
     is_cut_off: bool,
     node: Node,
@@ -239,6 +241,9 @@ struct Following {
     info: StreamInfo,
     /// Patterns of everything that may be sent.
     patterns: Vec<Pattern>,
+    /// Size of the rest of the page that the reader holds.
+    page_bytes: usize,
+    charge: Charge,
     _permit: Permit,
 }
 
@@ -295,6 +300,13 @@ impl Items for Following {
             if reader.lineage() != self.lineage.as_ref().map(|(known, _)| *known) {
                 self.lineage = reader.lineage().map(|lineage| (lineage, lineage.to_string()));
             }
+            self.page_bytes = match &item {
+                StreamItem::Message(message) if self.page_bytes > 0 => {
+                    self.page_bytes.saturating_sub(message.envelope.cost())
+                }
+                _ => reader.unreturned_bytes(),
+            };
+            self.charge.set(self.page_bytes);
             self.next.set(next(reader));
             let message = match item {
                 StreamItem::Message(message) => message,

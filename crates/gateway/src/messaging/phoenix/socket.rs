@@ -106,8 +106,9 @@ impl<C: Carrier> SocketTask<C> {
         if self.watch.must_recheck() {
             self.end_denied_channels();
         }
+        self.socket.look_for_room(context);
         while self.poll_event(context).is_ready() {}
-        if self.socket.silence() >= IDLE {
+        if self.socket.silence(&[IDLE], context) >= IDLE {
             let words = "nothing received for too long; send a heartbeat every 30 s";
             self.socket.close(close_code::AWAY, words);
         }

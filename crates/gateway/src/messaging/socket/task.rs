@@ -109,6 +109,7 @@ impl SocketTask {
         if self.watch.must_recheck() {
             self.end_denied_sources();
         }
+        self.socket.look_for_room(context);
         if !self.socket.may_answer(self.max_unread) {
             // Nothing can be handled now, so `is_clients_turn` stays as it is.
             return;
@@ -133,7 +134,7 @@ impl SocketTask {
         if self.socket.has_capacity() && self.stop.as_mut().poll(context).is_ready() {
             self.socket.close(close_code::AWAY, "the node is shutting down");
         }
-        self.check_silence();
+        self.check_silence(context);
     }
 
     /// Ends the subscriptions to which the client has lost all access, and the work that it may no longer do.
@@ -265,11 +266,11 @@ impl SocketTask {
     }
 
     /// Pings a silent client, and disconnects one that stays silent.
-    fn check_silence(&mut self) {
+    fn check_silence(&mut self, context: &mut Context<'_>) {
         if !self.may_read() {
             self.socket.forgive_silence();
         }
-        let silence = self.socket.silence();
+        let silence = self.socket.silence(&[PING_AFTER, DISCONNECT_AFTER], context);
         let was_pinged = std::mem::replace(&mut self.is_pinged, silence >= PING_AFTER);
         if silence >= DISCONNECT_AFTER {
             let words = "the client has sent nothing, not even an answer to a ping";

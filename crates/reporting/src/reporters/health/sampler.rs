@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::time::Instant;
 
 use bellwether_config::IntegrationSettings;
@@ -298,6 +299,20 @@ fn without_zfs_cache(memory: Size, statistics: &str) -> Size {
 
 fn round_to_hundredths(number: f64) -> f64 {
     (number * 100.0).round() / 100.0
+}
+
+/// Bytes of memory that this process may use: the limit of its cgroup, or else the memory of its host.
+#[doc(hidden)]
+pub fn usable_memory() -> Option<u64> {
+    static BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
+        let of_host = System::new().ok().map(|mut system| {
+            system.refresh_memory();
+            system.total_memory()
+        });
+        let of_cgroup = Cgroups::find(Path::new("/")).memory().map(|size| size.total);
+        of_host.into_iter().chain(of_cgroup).filter(|bytes| *bytes > 0).min()
+    });
+    *BYTES
 }
 
 #[cfg(test)]

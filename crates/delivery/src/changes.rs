@@ -1,19 +1,18 @@
-//! Wakes the task of a client when the reach of its node may have changed.
+//! Wakes the task of a client when something changes that concerns it, such as the reach of its node.
 
 use std::task::Context;
 
-use bellwether::Node;
 use tokio::sync::watch;
 use tokio_util::sync::ReusableBoxFuture;
 
-/// A watch of the nodes that a node reaches. It wakes rarely: when a member goes down or comes back.
+/// A watch of something that changes rarely.
 #[derive(Debug)]
-pub struct ReachWatch(ReusableBoxFuture<'static, watch::Receiver<()>>);
+pub struct Changes(ReusableBoxFuture<'static, watch::Receiver<()>>);
 
-impl ReachWatch {
-    /// Watches for changes from now on.
-    pub fn new(node: &Node) -> Self {
-        Self(ReusableBoxFuture::new(changed(node.watch_reach())))
+impl Changes {
+    /// Watches for the changes that the receiver has not seen.
+    pub fn new(changes: watch::Receiver<()>) -> Self {
+        Self(ReusableBoxFuture::new(changed(changes)))
     }
 
     /// Whether there was a change since the last call. The task is woken at the next one.

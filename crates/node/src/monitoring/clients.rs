@@ -1,0 +1,79 @@
+//! The memory that a node gives its clients, and the alert about clients that do not fit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_broker::ClientMemory;
+use bellwether_config::Config;
+use bellwether_problems::own::DROPS_SHOWN_FOR;
+use bellwether_problems::{Kind, Problem};
+use bellwether_reporting::usable_memory;
+use serde_json::json;
+
+use crate::node::Node;
+
+/// The default budget is this part of the memory that the node may use, up to [`MAX_DEFAULT_BYTES`].
+const BUDGET_PARTS: u64 = 5;
+const MAX_DEFAULT_BYTES: u64 = 200 << 20;
+/// Connections themselves may take two fifths of that memory, each counted with what an idle WebSocket takes.
+const CONNECTION_BYTES: u64 = 36 * 1024;
+
+impl Node {
+    /// The budget for all that the node holds for its clients.
+    #[doc(hidden)]
+    pub fn client_memory(&self) -> &Arc<ClientMemory> {
+        self.broker().client_memory()
+    }
+
+    /// The number of connections for which the node has memory.
+    #[doc(hidden)]
+    pub fn max_connections(&self) -> usize {
+        usable_memory().map_or(usize::MAX, |bytes| to_usize(bytes / 5 * 2 / CONNECTION_BYTES))
+    }
+
+    pub(crate) fn set_client_memory(&self, config: &Config) {
+        let default = || (usable_memory().unwrap_or(u64::MAX) / BUDGET_PARTS).min(MAX_DEFAULT_BYTES);
+        let bytes = config.client_memory_bytes.unwrap_or_else(default);
+        self.client_memory().set_limit(to_usize(bytes));
+    }
+}
+
+fn to_usize(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+/// Follows the numbers of clients that were refused or closed, and of messages that were lost to the budget.
+#[derive(Default)]
+pub(super) struct Shortage {
+    totals: [u64; 3],
+    /// The totals before the present shortage.
+    before: [u64; 3],
+    grown_at: Duration,
+}
+
+impl Shortage {
+    /// Call it about once a second.
+    pub(super) fn check(&mut self, node: &Node) {
+        let (memory, own, now) = (node.client_memory(), node.id(), node.uptime());
+        let totals = [&memory.refused, &memory.closed, &memory.lost].map(|total| total.value());
+        if std::mem::replace(&mut self.totals, totals) != totals {
+            self.grown_at = now;
+        }
+        let is_quiet = now >= self.grown_at + DROPS_SHOWN_FOR;
+        if is_quiet {
+            self.before = totals;
+        }
+        let problem = (totals != self.before).then(|| {
+            let deeds = [
+                "refuses clients",
+                "closes connections that do not read",
+                "drops messages of stalled subscribers",
+            ];
+            let done = (0..deeds.len()).filter(|nth| totals[*nth] > self.before[*nth]);
+            let words = Vec::from_iter(done.map(|nth| deeds[nth])).join(", and ");
+            let words = format!("{own} has no room for all its clients: it {words}");
+            Problem::new(Kind::ClientsLimited, own, words).context(json!({"node": own}))
+        });
+        node.keeper().report(Kind::ClientsLimited, problem, |_| is_quiet);
+    }
+}
