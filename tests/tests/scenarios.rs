@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod scenarios {
     mod crash;
+    mod crowd;
     mod flood;
     mod load;
     mod one_way;

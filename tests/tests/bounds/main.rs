@@ -7,6 +7,7 @@
 
 mod bodies;
 mod clients;
+mod crowd;
 mod labels;
 mod many_subjects;
 #[path = "../away/nowhere.rs"]
@@ -16,7 +17,10 @@ mod server;
 mod shippers;
 mod unread;
 
+use std::time::Duration;
+
 use peak_alloc::PeakAlloc;
+use tokio::time::sleep;
 
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
@@ -29,4 +33,13 @@ async fn peak_of<T>(work: impl Future<Output = T>) -> (usize, T) {
     ALLOCATOR.reset_peak_usage();
     let result = work.await;
     (ALLOCATOR.peak_usage().saturating_sub(before), result)
+}
+
+/// Waits until the memory of the process has stopped growing.
+async fn settled() {
+    let mut before = 0;
+    while ALLOCATOR.peak_usage() > before + MIB {
+        before = ALLOCATOR.peak_usage();
+        sleep(Duration::from_secs(1)).await;
+    }
 }
