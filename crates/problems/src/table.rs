@@ -173,7 +173,7 @@ table! {
         .remedy("the-alert-journal_not_shipped", "see `systemctl status bellwether-journal` on that host");
     /// A node refuses clients, or takes messages or connections from clients that stall, for lack of room.
     ClientsLimited = "clients_limited": Row::new(Condition, OwnNode, Warning, "node")
-        .remedy("the-alert-clients_limited", "find the clients that stall with `bellwether subscribers`, or give the node more memory or files");
+        .remedy("the-alert-clients_limited", "find the clients that stall with `bellwether subscribers`, or raise `client_memory_bytes`, or the limits of connections, memory and files");
     /// A token that is in use expires soon.
     TokenExpiring = "token_expiring": Row::new(Condition, Client, Warning, "expires_at")
         .prometheus(&["TokenExpires"])

@@ -2,10 +2,17 @@
 //!
 //! Deliveries only add up their sizes. The buffers are measured in *rounds*: at each tick, and when that sum could have used up
 //! what was left. A client is as far behind as the number of rounds in which it has not read what was there before.
+//!
+//! In a burst for many clients, all are behind, because the node has not served them yet. So the instance is *swamped*, and its
+//! sources wait, while half of its part is taken by clients that have only just fallen behind. After that it is known who reads.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bellwether_message::Instance;
 
 use super::state::State;
 use super::{Broker, Exchange};
@@ -14,6 +21,12 @@ use crate::pattern_group::{self, PatternGroup};
 
 /// Rounds come at most once for this part of the allowance, by which the buffers can therefore exceed it.
 const STEPS: usize = 16;
+/// A client has only just fallen behind until this many ticks have passed.
+const RECENT_TICKS: usize = 3;
+/// Sources wait for at most this many ticks more than they have not waited, so that slow clients cannot set the pace.
+const MAX_SWAMPED_TICKS: u8 = 5;
+/// Time between the rounds of a swamped instance.
+const SWAMPED_ROUND: Duration = Duration::from_millis(20);
 
 /// What the buffers of an instance have gained.
 #[derive(Debug, Default)]
@@ -31,6 +44,12 @@ pub(super) struct Filling {
     paused_since: Option<u64>,
     /// Bytes that the last round has found.
     held: usize,
+    /// The rounds of the last ticks, the oldest first.
+    tick_rounds: [u64; RECENT_TICKS],
+    /// Whether a round since the last tick has found the instance swamped, and the ticks at which that was so, less the others.
+    was_swamped: bool,
+    swamped_ticks: u8,
+    swamped_round_at: Duration,
 }
 
 /// To be called after each addition to the buffer of a group.
@@ -52,6 +71,21 @@ impl Broker {
     pub fn client_memory(&self) -> &Arc<ClientMemory> {
         &self.inner.exchanges[0].memory
     }
+
+    /// Whether sources should wait until clients have been served, which takes some seconds at most. `now` is the clock of
+    /// [`tick`](Self::tick).
+    pub fn is_swamped(&self, instance: Instance, now: impl FnOnce() -> Duration) -> bool {
+        let exchange = self.exchange(instance);
+        if !exchange.is_swamped.load(Relaxed) {
+            return false;
+        }
+        let (now, mut state) = (now(), exchange.lock());
+        if now >= state.filling.swamped_round_at {
+            state.filling.swamped_round_at = now + SWAMPED_ROUND;
+            exchange.run_round(&mut state);
+        }
+        exchange.is_swamped.load(Relaxed)
+    }
 }
 
 impl Exchange {
@@ -63,9 +97,16 @@ impl Exchange {
         }
     }
 
-    /// Runs a round unless the buffers have been empty since the last one.
+    /// Runs a round unless the buffers have been empty since the last one. To be called at each tick.
     pub(super) fn measure_buffers(&self, state: &mut State) {
-        if state.filling.added > 0 || state.filling.held > 0 {
+        let filling = &mut state.filling;
+        filling.tick_rounds.rotate_left(1);
+        filling.tick_rounds[RECENT_TICKS - 1] = filling.round;
+        filling.swamped_ticks = match std::mem::take(&mut filling.was_swamped) {
+            true => (filling.swamped_ticks + 1).min(2 * MAX_SWAMPED_TICKS),
+            false => filling.swamped_ticks.saturating_sub(1),
+        };
+        if filling.added > 0 || filling.held > 0 {
             self.run_round(state);
         }
         state.filling.paused_since.take_if(|_| !self.memory.is_full());
@@ -90,6 +131,12 @@ impl Exchange {
         } else {
             bound
         };
+        let recent = behind.iter().filter(|(since, _)| *since > state.filling.tick_rounds[0]);
+        let recent_part = recent.map(|(_, group)| at_most(group)).sum::<usize>() as f64 / bound.max(1) as f64;
+        let is_swamped = (held as f64 * recent_part) as usize > allowance / 2;
+        state.filling.was_swamped |= is_swamped;
+        let may_wait = state.filling.swamped_ticks < MAX_SWAMPED_TICKS;
+        self.is_swamped.store(is_swamped && may_wait, Relaxed);
         if held > allowance {
             let paused_since = state.filling.paused_since.unwrap_or(round);
             // Ties are decided in the same way in each run.
@@ -112,7 +159,8 @@ impl Exchange {
         self.memory.set_buffers(self.instance, held);
         let filling = &mut state.filling;
         (filling.added, filling.held) = (0, held);
-        filling.due_at = allowance.saturating_sub(held).max(allowance / STEPS);
+        let next_bound = if held < allowance / 2 { allowance / 2 } else { allowance };
+        filling.due_at = next_bound.saturating_sub(held).max(allowance / STEPS);
     }
 }
 

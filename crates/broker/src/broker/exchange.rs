@@ -48,6 +48,8 @@ pub(crate) struct Exchange {
     pub(crate) last_slow_client: Mutex<Option<Arc<ClientInfo>>>,
     /// False only if no group catches up. Read for each chunk of a stream, so without the lock.
     pub(super) may_catch_up: AtomicBool,
+    /// The result of the last round of the [budget](super::budget). Also read for each chunk.
+    pub(super) is_swamped: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -79,6 +81,7 @@ impl Exchange {
             keys: PublishedKeys::default(),
             last_slow_client: Mutex::default(),
             may_catch_up: AtomicBool::new(false),
+            is_swamped: AtomicBool::new(false),
             state,
         }
     }

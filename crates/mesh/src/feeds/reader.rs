@@ -61,7 +61,7 @@ pub(crate) async fn receive(
     let mut arrived = stream.read_chunks(&mut chunks).await;
     while let Some(read) = arrived? {
         let (next, may_have_more) = (chunks_at_once(&chunks, read), read == chunks.len());
-        wait_for_catch_ups(&shared.broker, header.instance, Some(upstream.slot)).await;
+        wait_for_broker(shared, header.instance, Some(upstream.slot)).await;
         wait_for_capacity(&shared.broker, header.instance, upstream.scope, &mut hold_budget).await;
         if keyring.has_changed().unwrap_or(false) {
             reader.replace_keyring(keyring.borrow_and_update().clone())?;
@@ -116,10 +116,11 @@ fn chunks_at_once(chunks: &[Bytes], read: usize) -> usize {
     }
 }
 
-/// Holds the stream of a source, or with `None` of a zone, back while half a buffer of its messages waits for a catch-up.
-/// The broker limits that time.
-pub(crate) async fn wait_for_catch_ups(broker: &Broker, instance: Instance, slot: Option<SourceSlot>) {
-    while broker.holds_back_much(instance, slot) {
+/// Holds the stream of a source, or with `None` of a zone, back while half a buffer of its messages waits for a catch-up,
+/// or while the clients are [swamped](Broker::is_swamped). The broker limits that time.
+pub(crate) async fn wait_for_broker(shared: &Shared, instance: Instance, slot: Option<SourceSlot>) {
+    let broker = &shared.broker;
+    while broker.holds_back_much(instance, slot) || broker.is_swamped(instance, || shared.started.elapsed()) {
         tokio::time::sleep(CAPACITY_POLL).await;
     }
 }

@@ -83,3 +83,25 @@ fn while_deliveries_pause_for_room_the_largest_buffers_lose_first() {
     }
     assert_eq!([read_all(&mut phones[0]), read_all(&mut phones[1])], [(1, 0), (0, 1)]);
 }
+
+#[test]
+fn a_burst_for_many_clients_waits_until_it_is_known_who_reads() {
+    let broker = with_budget(8 * MIB);
+    let mut phones = Vec::from_iter((0..100).map(|user| phone(&broker, Events, user)));
+    let (mut now, mut read, mut waited) = (Duration::ZERO, 0, Duration::ZERO);
+    for _ in 0..10_000 {
+        // The node serves a client only while the source waits.
+        while broker.is_swamped(Events, || now) {
+            let (messages, lost) = read_all(&mut phones[0]);
+            assert_eq!(lost, 0);
+            (read, waited) = (read + messages, waited + Duration::from_millis(100));
+            now += Duration::from_millis(100);
+            if now.subsec_millis() == 0 {
+                broker.tick(now);
+            }
+        }
+        broker.publish(Events, &samples::draft("ticker", &[0; 20])).unwrap();
+    }
+    assert_eq!(read_all(&mut phones[0]), (10_000 - read, 0));
+    assert!(broker.client_memory().lost.value() > 0 && waited <= Duration::from_secs(5));
+}

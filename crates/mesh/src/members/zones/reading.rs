@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::relay::RelayState;
 use super::way::Way;
 use super::{Zones, next_result};
-use crate::feeds::reader::{MAX_HOLD, read_preface, wait_for_capacity, wait_for_catch_ups};
+use crate::feeds::reader::{MAX_HOLD, read_preface, wait_for_broker, wait_for_capacity};
 use crate::feeds::sources::SourceConnections;
 use crate::linking::control_stream;
 use crate::shared::Shared;
@@ -218,13 +218,13 @@ impl Reading {
                 read = limited.read_buf(&mut chunk), if reader.has_room() => {
                     let Ok(bytes @ 1..) = read else { return Ok(()) };
                     received.iter().for_each(|received| received.add(instance, bytes));
-                    wait_for_catch_ups(broker, instance, None).await;
+                    wait_for_broker(shared, instance, None).await;
                     wait_for_capacity(broker, instance, Scope::Mesh, &mut hold_budget).await;
                     reader.take(chunk.split().freeze(), &self.context(&keyring))?;
                 }
                 Some((hole, part)) = parts.recv() => match part {
                     Some(part) => {
-                        wait_for_catch_ups(broker, instance, None).await;
+                        wait_for_broker(shared, instance, None).await;
                         wait_for_capacity(broker, instance, Scope::Mesh, &mut hold_budget).await;
                         reader.on_replayed(&hole, part, &self.context(&keyring))?;
                     }

@@ -23,7 +23,7 @@ const MAX_TAGS: usize = 4_096;
 /// Any tag is passing after this many rounds of new values, once its first series is overdue and no value has repeated.
 const PASSING_AFTER: u32 = 20;
 /// How the names of tags end that have the id of one run or request: in lower case, without punctuation.
-const OF_ONE_RUN: [&str; 12] = [
+const OF_ONE_RUN: [&str; 13] = [
     "run",
     "runid",
     "requestid",
@@ -33,6 +33,7 @@ const OF_ONE_RUN: [&str; 12] = [
     "executionid",
     "invocationid",
     "batchid",
+    "jobid",
     "attempt",
     "seq",
     "sequence",
