@@ -37,9 +37,10 @@ pub(super) async fn watch_links(node: ReportersPart, mesh: Mesh) {
         let linked = members.iter().filter(|member| member.inbound && member.outbound);
         let linked: BTreeSet<NodeId> = linked.map(|member| member.node.clone()).collect();
         let own_turn = |peers: &[NodeId]| match peers {
-            // The peer may lack further links, and then says more. So it goes first, whatever its rank.
+            // The peer may lack further links, and then says more. So it goes first, whatever its rank. It may notice them one
+            // period later than this node, and its alert needs time to arrive.
             [peer] => {
-                let after_all = turn(members.len(), LINK_PERIOD) + LINK_PERIOD;
+                let after_all = turn(members.len(), LINK_PERIOD) + 2 * LINK_PERIOD;
                 after_all + LEFT_TO_FIRST * u32::from(peer < node.id())
             }
             _ => turn(LivingMembers::of(&node).rank(), LINK_PERIOD),
