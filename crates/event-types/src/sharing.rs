@@ -213,7 +213,6 @@ struct Sharing(Arc<Shared>);
 impl SharedRecords for Sharing {
     const TOPIC: &'static str = "$bw:types";
     const EVENT: &'static str = "types_known";
-    const GREETS: bool = true;
     const WAITS: bool = true;
 
     fn digest(&self) -> (u64, bool) {
@@ -224,8 +223,7 @@ impl SharedRecords for Sharing {
         self.0.records.add_all(parts)
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         self.0.learn(part.take(Records::LIST));
-        self.digest().0
     }
 }

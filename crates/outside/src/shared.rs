@@ -292,7 +292,6 @@ impl SharedRecords for Shared {
     const TOPIC: &'static str = "$bw:endpoints";
     const EVENT: &'static str = "endpoints_known";
     const GREETS: bool = false;
-    const WAITS: bool = false;
 
     fn digest(&self) -> (u64, bool) {
         self.state.digest()
@@ -302,24 +301,21 @@ impl SharedRecords for Shared {
         self.state.add_all(parts)
     }
 
-    fn on_part(&self, part: &mut Part, from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, from: &Source) {
         let serves = part.content.remove(SERVES);
         let serves: Option<Served> = serves.and_then(|serves| serde_json::from_value(serves).ok());
         let mut has_changed = serves.is_some();
-        let digest = {
-            let mut state = self.state.write();
-            has_changed |= state.learn(part.take(State::LIST));
-            if let Some(serves) = serves {
-                state.others.insert(from.node.clone(), (from.epoch, serves));
-            }
-            // A newcomer does not know the endpoints of this node.
-            state.is_announcing |= part.statement == Some(Statement::Question);
-            part.statement.map_or(0, |_| state.register.digest())
-        };
+        let mut state = self.state.write();
+        has_changed |= state.learn(part.take(State::LIST));
+        if let Some(serves) = serves {
+            state.others.insert(from.node.clone(), (from.epoch, serves));
+        }
+        // A newcomer does not know the endpoints of this node.
+        state.is_announcing |= part.statement == Some(Statement::Question);
+        drop(state);
         if has_changed {
             self.state.notify();
         }
-        digest
     }
 
     fn announce(&self, parts: &mut Parts, has_newcomer: bool) {

@@ -282,8 +282,6 @@ struct Sharing(Mesh);
 impl SharedRecords for Sharing {
     const TOPIC: &'static str = "$bw:members";
     const EVENT: &'static str = "members_known";
-    const GREETS: bool = true;
-    const WAITS: bool = false;
 
     fn digest(&self) -> (u64, bool) {
         self.0.shared.lives.register.digest()
@@ -293,9 +291,8 @@ impl SharedRecords for Sharing {
         self.0.shared.lives.register.add_all(parts)
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         self.0.shared.learn_notices(part.take(State::LIST));
-        self.digest().0
     }
 
     async fn changed(&self, _parts: Parts) -> Vec<Part> {

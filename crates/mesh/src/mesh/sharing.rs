@@ -63,9 +63,9 @@ impl Mesh {
             tracing::debug!(node = %source.node, topic = R::TOPIC, "the records of a node cannot be read");
             return;
         };
-        let own = records.on_part(&mut part, source);
+        records.on_part(&mut part, source);
         if let Some(statement) = part.statement {
-            agreement.on_statement(statement, part.digest, own, self.uptime());
+            agreement.on_statement(statement, part.digest, records.digest().0, self.uptime());
         }
     }
 

@@ -170,9 +170,9 @@ pub trait SharedRecords: Sync {
     /// Event of these messages.
     const EVENT: &'static str;
     /// Whether a newcomer is sent everything once there is a link to it. Otherwise, it asks.
-    const GREETS: bool;
+    const GREETS: bool = true;
     /// Whether the exchange begins after the node's first join, instead of at once.
-    const WAITS: bool;
+    const WAITS: bool = false;
 
     /// A digest of everything that this node knows, and whether that is nothing.
     fn digest(&self) -> (u64, bool);
@@ -180,8 +180,8 @@ pub trait SharedRecords: Sync {
     /// Adds everything that this node knows. Returns its digest.
     fn add_all(&self, parts: &mut Parts) -> u64;
 
-    /// Applies the message of another node. Returns the digest of everything after that.
-    fn on_part(&self, part: &mut Part, from: &Source) -> u64;
+    /// Applies the message of another node.
+    fn on_part(&self, part: &mut Part, from: &Source);
 
     /// Waits until this node has changed records that are to be published, and returns these. Cancel safe.
     fn changed(&self, _parts: Parts) -> impl Future<Output = Vec<Part>> + Send {

@@ -47,8 +47,6 @@ pub(crate) async fn run(server: &ServerContext, stop: &CancellationToken) {
 impl SharedRecords for ServerContext {
     const TOPIC: &'static str = "$bw:nats_streams";
     const EVENT: &'static str = "nats_streams_known";
-    const GREETS: bool = true;
-    const WAITS: bool = false;
 
     fn digest(&self) -> (u64, bool) {
         self.definitions.digest()
@@ -58,12 +56,8 @@ impl SharedRecords for ServerContext {
         self.definitions.add_all(parts)
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
-        let records = part.take(Definitions::LIST);
-        self.change_definitions(|definitions| {
-            definitions.learn(records);
-            definitions.register.digest()
-        })
+    fn on_part(&self, part: &mut Part, _from: &Source) {
+        self.change_definitions(|definitions| definitions.learn(part.take(Definitions::LIST)));
     }
 
     async fn changed(&self, mut parts: Parts) -> Vec<Part> {

@@ -58,7 +58,7 @@ impl SharedRecords for State {
         self.digest().0
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         // Before that, the node does not follow alerts, and could never clear them.
         if self.context.integration.was_enabled() {
             self.alerts.state.learn(part.take(ALERTS));
@@ -68,8 +68,6 @@ impl SharedRecords for State {
         for subsystem in part.take(SUBSYSTEMS) {
             self.subsystems.state.send_if_modified(|book| book.learn(subsystem));
         }
-        // Only a statement is compared with it.
-        part.statement.map_or(0, |_| self.digest().0)
     }
 
     /// While the budget for sharing alerts is used up, the node listens and says nothing.

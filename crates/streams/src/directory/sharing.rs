@@ -30,7 +30,6 @@ struct Sharing(Arc<Directory>);
 impl SharedRecords for Sharing {
     const TOPIC: &'static str = "$bw:streams";
     const EVENT: &'static str = "streams_known";
-    const GREETS: bool = true;
     const WAITS: bool = true;
 
     fn digest(&self) -> (u64, bool) {
@@ -56,9 +55,8 @@ impl SharedRecords for Sharing {
         self.digest().0
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         self.0.learn(part.take(STREAMS));
-        self.digest().0
     }
 
     async fn changed(&self, mut parts: Parts) -> Vec<Part> {

@@ -5,14 +5,35 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bellwether_lock::Mutex;
-use rustls::client::danger::HandshakeSignatureValid;
+use rustls::DistinguishedName;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 
 /// Maximum number of certificates that are remembered: some for each member. When full, all are forgotten, and verified
 /// again.
 const MAX_TRUSTED: usize = 1024;
+
+/// The methods with which a verifier leaves the signatures of a handshake to the verifier in this field.
+macro_rules! signatures_by {
+    ($field:ident) => {
+        signatures_by!($field, verify_tls12_signature, verify_tls13_signature);
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            self.$field.supported_verify_schemes()
+        }
+    };
+    ($field:ident, $($verify:ident),*) => {$(
+        fn $verify(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            self.$field.$verify(message, certificate, signature)
+        }
+    )*};
+}
+pub(super) use signatures_by;
 
 /// Verifies the certificates of nodes, each once. That a peer owns its certificate is checked in every handshake.
 #[derive(Debug)]
@@ -58,25 +79,5 @@ impl ClientCertVerifier for Trusted {
         Ok(verified)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
-    }
+    signatures_by!(verifier);
 }

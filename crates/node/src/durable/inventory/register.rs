@@ -172,8 +172,6 @@ impl Inventories {
 impl SharedRecords for Inventories {
     const TOPIC: &'static str = "$bw:inventories";
     const EVENT: &'static str = "inventories_known";
-    const GREETS: bool = true;
-    const WAITS: bool = false;
 
     fn digest(&self) -> (u64, bool) {
         self.register.digest()
@@ -183,11 +181,10 @@ impl SharedRecords for Inventories {
         self.register.add_all(parts)
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         let mut state = self.register.write();
         state.is_used = true;
         state.learn(part.take(State::LIST));
-        part.statement.map_or(0, |_| state.register.digest())
     }
 
     fn is_used(&self) -> bool {

@@ -271,8 +271,6 @@ impl RegisterState for Known {
 impl SharedRecords for Records {
     const TOPIC: &'static str = "$bw:silences";
     const EVENT: &'static str = "silences_known";
-    const GREETS: bool = true;
-    const WAITS: bool = false;
 
     fn digest(&self) -> (u64, bool) {
         self.register.digest()
@@ -282,8 +280,7 @@ impl SharedRecords for Records {
         self.register.add_all(parts)
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         self.change(|known| known.learn(part.take(Known::LIST)));
-        part.statement.map_or(0, |_| self.digest().0)
     }
 }

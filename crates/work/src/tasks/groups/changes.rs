@@ -214,7 +214,6 @@ fn define(
 impl SharedRecords for Groups {
     const TOPIC: &'static str = "$bw:groups";
     const EVENT: &'static str = "groups_known";
-    const GREETS: bool = true;
     const WAITS: bool = true;
 
     fn digest(&self) -> (u64, bool) {
@@ -228,13 +227,12 @@ impl SharedRecords for Groups {
         known.digest()
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+    fn on_part(&self, part: &mut Part, _from: &Source) {
         let own = self.learn(part.take(GROUPS));
         let is_everything = part.statement == Some(Statement::Everything);
         if is_everything || (part.statement.is_some() && part.digest == own) {
             self.on_agreement();
         }
-        own
     }
 
     async fn changed(&self, mut parts: Parts) -> Vec<Part> {
