@@ -91,16 +91,16 @@ impl Churn {
         });
         watched.rounds = watched.rounds.saturating_add((now >= watched.used_at + ROUND).into());
         watched.used_at = now;
-        let (is_of_one_run, value) = (is_of_one_run(name, value), Digest::of(value.bytes()) as u32);
+        let digest = Digest::of(value.bytes()) as u32;
         if watched.state == State::Counting && now >= watched.since + WINDOW {
             (watched.since, watched.values) = (now, Vec::new());
         }
-        match (&watched.state, watched.values.binary_search(&value)) {
+        match (&watched.state, watched.values.binary_search(&digest)) {
             (State::Counting, Err(_)) if watched.values.len() >= MAX_VALUES => {
                 watched.state = State::Dropped;
                 return TagUse::JustDropped;
             }
-            (State::Counting, Err(place)) => watched.values.insert(place, value),
+            (State::Counting, Err(place)) => watched.values.insert(place, digest),
             (State::Counting, Ok(_)) => watched.has_repeated = true,
             (State::Dropped, Ok(_)) if watched.values.len() <= MAX_VALUES - RETURNED => {
                 (watched.state, watched.values) = (State::Proven, Vec::new());
@@ -111,7 +111,7 @@ impl Churn {
         let is_old = watched.rounds > PASSING_AFTER && now > watched.first_at + UNKNOWN_INTERVAL * MISSED_REPORTS;
         match watched.state {
             State::Dropped => TagUse::Dropped,
-            State::Counting if is_of_one_run || (is_old && !watched.has_repeated) => TagUse::Passing,
+            State::Counting if (is_old && !watched.has_repeated) || is_of_one_run(name, value) => TagUse::Passing,
             _ => TagUse::Label,
         }
     }

@@ -147,11 +147,12 @@ fn values_with_the_ids_of_requests_are_sustained_but_those_of_one_round_are_not(
 type Tag = (&'static str, fn(u64) -> String);
 
 /// Tags as programs write them.
-const OF_ONE_RUN: [Tag; 5] = [
+const OF_ONE_RUN: [Tag; 6] = [
     ("when", |n| format!("2026-01-02T10:{:02}:{:02}+01:00", n / 60, n % 60)),
     ("measuredAt", |n| format!("{}.5", 1_800_000_000 + n)),
     ("timestamp", |n| (1_800_000_000 + n).to_string()),
     ("run", |n| n.to_string()),
+    ("job_id", |n| format!("job-{n}")),
     ("request_id", |n| format!("5f0c{n:04x}-77aa-4b1e-9d01-0242ac120002")),
 ];
 
