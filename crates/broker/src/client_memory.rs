@@ -1,8 +1,10 @@
 //! The one budget of memory for all that a node holds for its clients.
 //!
-//! It has two parts. *Output* is what is rendered for a connection, and not yet written. It can only be freed by closing that
-//! connection, so it may take half of the budget. The *buffers* of subscriptions get the rest, and lose messages with a gap.
+//! *Output* is what is rendered for a connection, and not yet written. It can only be freed by closing that connection, so it may
+//! take half of the budget. The same goes for a [`Holding`], and a quarter. The *buffers* of subscriptions get the rest, and lose
+//! messages with a gap.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -22,7 +24,9 @@ pub struct ClientMemory {
     /// By instance, as last measured.
     buffers: [AtomicUsize; Instance::COUNT],
     output: AtomicUsize,
-    /// Set when the output reaches its half, until it is no longer [short](Self::is_short).
+    /// By [`Held`].
+    held: [AtomicUsize; 2],
+    /// Set when the output reaches its half, until it is below three eighths.
     is_full: AtomicBool,
     has_room: Notify,
     /// Messages that subscriptions have lost to the budget.
@@ -35,11 +39,12 @@ pub struct ClientMemory {
 
 impl Default for ClientMemory {
     fn default() -> Self {
-        let (buffers, output, is_full, has_room, lost, closed, refused) = Default::default();
+        let (buffers, output, held, is_full, has_room, lost, closed, refused) = Default::default();
         Self {
             limit: AtomicUsize::new(usize::MAX),
             buffers,
             output,
+            held,
             is_full,
             has_room,
             lost,
@@ -71,13 +76,17 @@ impl ClientMemory {
     /// Counts rendered bytes as written or dropped.
     pub fn remove_output(&self, bytes: usize) {
         self.output.fetch_sub(bytes, SeqCst);
-        if self.is_full() && !self.is_short() && self.is_full.swap(false, SeqCst) {
+        if self.is_full() && !self.has_much_output() && self.is_full.swap(false, SeqCst) {
             self.has_room.notify_waiters();
         }
     }
 
-    /// Whether connections that do not read have to make room. That begins before anybody has to wait.
+    /// Whether connections that stall have to make room. That begins before anybody has to wait.
     pub fn is_short(&self) -> bool {
+        self.has_much_output() || self.held.iter().any(|bytes| bytes.load(Relaxed) > self.limit() / 8)
+    }
+
+    fn has_much_output(&self) -> bool {
         self.output.load(SeqCst) > self.limit() / 8 * 3
     }
 
@@ -101,7 +110,8 @@ impl ClientMemory {
     /// need much. So only an instance above its share loses messages.
     pub(crate) fn allowance(&self, instance: Instance) -> usize {
         let limit = self.limit();
-        let all = limit - self.output.load(Relaxed).min(limit / 2);
+        let held: usize = self.held.iter().map(|bytes| bytes.load(Relaxed)).sum();
+        let all = limit - self.output.load(Relaxed).min(limit / 2) - held.min(limit / 4);
         let others = Instance::ALL.into_iter().filter(|other| *other != instance);
         let held = others.map(|other| self.buffers[other.index()].load(Relaxed));
         let claims = 1 + held.clone().filter(|bytes| *bytes > limit / CLAIMS_FROM).count();
@@ -111,5 +121,49 @@ impl ClientMemory {
     /// Notes what the buffers of an instance hold.
     pub(crate) fn set_buffers(&self, instance: Instance, bytes: usize) {
         self.buffers[instance.index()].store(bytes, Relaxed);
+    }
+}
+
+/// What a connection holds beside its output.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub enum Held {
+    /// The beginning of a large message of the client.
+    Input,
+    /// Messages that a replay or a consumer has read ahead.
+    ReadAhead,
+}
+
+/// Bytes that count towards the budget until this is dropped.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Holding {
+    memory: Arc<ClientMemory>,
+    kind: Held,
+    bytes: usize,
+}
+
+impl Holding {
+    /// Holds nothing yet.
+    pub fn new(memory: Arc<ClientMemory>, kind: Held) -> Self {
+        Self { memory, kind, bytes: 0 }
+    }
+
+    /// Says how many bytes are held now. One client alone never makes memory [short](ClientMemory::is_short).
+    pub fn set(&mut self, bytes: usize) {
+        let bytes = bytes.min(self.memory.limit() / 8);
+        let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
+        self.memory.held[self.kind as usize].fetch_add(change, Relaxed);
+    }
+
+    /// Whether all of this kind have used up their part.
+    pub fn is_full(&self) -> bool {
+        self.memory.held[self.kind as usize].load(Relaxed) > self.memory.limit() / 4
+    }
+}
+
+impl Drop for Holding {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }

@@ -30,7 +30,8 @@ impl Delivery {
     }
 
     /// Size that counts against a buffer's capacity in bytes.
-    pub(crate) fn cost(&self) -> usize {
+    #[doc(hidden)]
+    pub fn cost(&self) -> usize {
         match self {
             Self::Message(envelope) => envelope.cost(),
             Self::Gap(_) | Self::EpochEnded(_) | Self::Live(_) => size_of::<Self>(),

@@ -1,10 +1,6 @@
 //! Memory that a buffer keeps alive beyond the cost that its items are counted for.
 
-use std::collections::VecDeque;
-
-use bellwether_message::{Piece, Segment};
-
-use crate::delivery::Delivery;
+use bellwether_message::{Envelope, Piece, Segment};
 
 /// Memory that a buffer may keep alive beyond the cost of its items. Messages share pieces of 16 KiB with their
 /// neighbours in the feed, so a buffer that gets few of them would otherwise use many times its bound. Beyond it, the
@@ -58,14 +54,12 @@ impl Footprint {
     }
 
     /// Copies the items added since the surplus was last zero, as far as they are still queued, to memory of the
-    /// buffer's own. Returns their cost.
-    pub(crate) fn shrink(&mut self, buffer: &mut VecDeque<Delivery>) -> usize {
+    /// buffer's own. `buffer` has `None` for an item that is no message. Returns their cost.
+    pub(crate) fn shrink<'a>(&mut self, buffer: impl ExactSizeIterator<Item = Option<&'a mut Envelope>>) -> usize {
         let (skip, mut cost) = (buffer.len().saturating_sub(self.unmoved), 0);
-        for item in buffer.range_mut(skip..) {
-            if let Delivery::Message(envelope) = item {
-                *envelope = envelope.moved_to(&mut self.own);
-                cost += envelope.cost();
-            }
+        for envelope in buffer.skip(skip).flatten() {
+            *envelope = envelope.moved_to(&mut self.own);
+            cost += envelope.cost();
         }
         self.clear();
         cost
@@ -79,10 +73,10 @@ impl Footprint {
 
 #[cfg(test)]
 mod tests {
-    use bellwether_message::{Batch, Instance};
+    use bellwether_message::Batch;
 
     use super::*;
-    use crate::{Gap, GapCause, samples};
+    use crate::samples;
 
     fn hundred_messages() -> Batch {
         samples::batch("a", 1..=100, &samples::draft("t", &[7; 100]))
@@ -109,18 +103,17 @@ mod tests {
 
     #[test]
     fn few_messages_of_many_pieces_are_moved_and_all_of_one_are_not() {
-        let (mut buffer, mut footprint) = (VecDeque::new(), Footprint::default());
+        let (mut buffer, mut footprint) = (Vec::new(), Footprint::default());
         for _ in 0..100 {
             for envelope in hundred_messages().envelopes() {
                 footprint.add(1, envelope.cost(), envelope.piece());
-                buffer.push_back(Delivery::Message(envelope));
+                buffer.push(Some(envelope));
             }
         }
         assert!(!footprint.is_excessive());
 
         buffer.clear();
         footprint.clear();
-        let gap = Gap::up_to(samples::source("a"), Instance::Alerts, 1, 1, GapCause::LinkOverrun);
         let mut pieces = Vec::new();
         while !footprint.is_excessive() {
             let one = hundred_messages().envelopes().next_back().unwrap();
@@ -128,21 +121,18 @@ mod tests {
             footprint.add(1, one.cost(), one.piece());
             // An item without memory of its own stands in between.
             footprint.add_cost(1, 0);
-            buffer.push_back(Delivery::Message(one));
-            buffer.push_back(Delivery::Gap(gap.clone()));
+            buffer.extend([Some(one), None]);
         }
         let bytes: usize = pieces.iter().map(|piece| piece.bytes).sum();
         assert!((SURPLUS_BYTES..SURPLUS_BYTES * 2).contains(&bytes), "{bytes}");
-        footprint.shrink(&mut buffer);
+        footprint.shrink(buffer.iter_mut().map(Option::as_mut));
         assert!(!footprint.is_excessive());
         let mut moved: Vec<usize> = buffer
             .iter()
-            .filter_map(|item| match item {
-                Delivery::Message(envelope) => {
-                    assert_eq!((envelope.seq(), envelope.payload()), (100, &[7; 100][..]));
-                    Some(envelope.piece().begin)
-                }
-                _ => None,
+            .flatten()
+            .map(|envelope| {
+                assert_eq!((envelope.seq(), envelope.payload()), (100, &[7; 100][..]));
+                envelope.piece().begin
             })
             .collect();
         moved.dedup();

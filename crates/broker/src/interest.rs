@@ -171,13 +171,12 @@ impl Interest {
     pub(crate) fn has_capacity_for(&self, instance: Instance, patterns: &[Pattern]) -> bool {
         let new = patterns
             .iter()
-            .filter(|pattern| self.added(instance, pattern).is_none())
-            .count();
-        self.entries.len() + new <= MAX_PATTERNS
+            .filter(|pattern| self.added(instance, pattern).is_none());
+        self.entries.len() + patterns.len() <= MAX_PATTERNS || self.entries.len() + new.count() <= MAX_PATTERNS
     }
 
-    /// Records that one more group needs the pattern.
-    pub(crate) fn hold(&mut self, instance: Instance, pattern: &Pattern) {
+    /// Records that one more group needs the pattern. Returns the version that has added it.
+    pub(crate) fn hold(&mut self, instance: Instance, pattern: &Pattern) -> u64 {
         let next = self.version + 1;
         let held = self.entries.entry((instance, pattern.clone())).or_insert(Held {
             added: next,
@@ -185,9 +184,11 @@ impl Interest {
             resize: 0,
         });
         held.holders += 1;
+        let added = held.added;
         if held.holders == 1 {
             self.log_change(instance, pattern, next, true);
         }
+        added
     }
 
     /// Records that one group fewer needs the pattern.

@@ -21,6 +21,7 @@ mod timeline;
 mod topic_filter;
 
 mod client_memory;
+mod client_task;
 mod counters;
 mod delivery;
 mod feed_store;
@@ -43,7 +44,8 @@ pub use self::broker::{
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 #[doc(hidden)]
-pub use self::client_memory::ClientMemory;
+pub use self::client_memory::{ClientMemory, Held, Holding};
+pub use self::client_task::ClientTask;
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
 pub use self::feed_store::{FeedStore, Sieve, StoreFigures, Stored, StoredFeed};

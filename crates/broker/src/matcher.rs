@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use bellwether_message::{Pattern, Topic};
+use foldhash::fast::RandomState;
 
 /// Values with patterns, searched by topic. A pattern can have several values.
 ///
@@ -11,7 +12,7 @@ use bellwether_message::{Pattern, Topic};
 #[derive(Debug)]
 pub struct Matcher<T> {
     /// The levels below each word.
-    words: HashMap<Box<str>, Self>,
+    words: HashMap<Box<str>, Self, RandomState>,
     /// `+`, or `*` before the last level: matches exactly one level, whatever its name.
     any: Option<Box<Self>>,
     /// The values of a pattern that ends here.
@@ -23,7 +24,7 @@ pub struct Matcher<T> {
 impl<T> Default for Matcher<T> {
     fn default() -> Self {
         Self {
-            words: HashMap::new(),
+            words: HashMap::default(),
             any: None,
             here: Vec::new(),
             all_below: Vec::new(),
@@ -76,8 +77,9 @@ impl<T> Matcher<T> {
             return;
         };
         self.all_below.iter().for_each(&mut *found);
-        let (word, below) = match topic.split_once(':') {
-            Some((word, below)) => (word, Some(below)),
+        // Levels are short, so `split_once` would spend most of its time on preparing the search.
+        let (word, below) = match topic.bytes().position(|byte| byte == b':') {
+            Some(end) => (&topic[..end], Some(&topic[end + 1..])),
             None => (topic, None),
         };
         if let Some(level) = self.words.get(word) {

@@ -14,13 +14,14 @@ use std::ops::Range;
 use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_message::Batch;
 use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Batch, Envelope};
 
 pub(crate) use self::capacity::usable_capacity;
 pub(crate) use self::cursor::CursorId;
 use self::cursor::{Cursor, Rearmost};
 use self::lag::Lag;
+use crate::client_task::ClientTask;
 use crate::delivery::{Delivery, GapCause};
 use crate::footprint::Footprint;
 use crate::settings::{InstanceSettings, Overflow};
@@ -33,12 +34,14 @@ const READ_BYTES: usize = 256 * 1024;
 /// Buffer of the subscriptions of one group.
 #[derive(Debug)]
 pub(crate) struct Ring {
-    items: VecDeque<Delivery>,
+    items: VecDeque<Item>,
     /// Position of the first item; positions never repeat.
     start: u64,
     bytes: usize,
-    /// Cost of the items that the budget for clients has not counted yet.
+    /// For the budget for clients: the cost of uncounted items that share no known piece of memory with the newest, and the
+    /// [memory of the ring](Self::own_memory) that was counted.
     added: usize,
+    counted: usize,
     max_messages: usize,
     max_bytes: usize,
     overflow: Overflow,
@@ -56,6 +59,36 @@ pub(crate) struct Ring {
     rearmost_since: Option<(u64, Duration)>,
     footprint: Footprint,
     closed: bool,
+}
+
+/// A [`Delivery`] in a third of its size. A message for a crowd is in the ring of each client that has patterns of its own.
+#[derive(Debug, Clone)]
+enum Item {
+    Message(Envelope),
+    Other(Box<Delivery>),
+}
+
+impl Item {
+    fn cost(&self) -> usize {
+        match self {
+            Self::Message(envelope) => envelope.cost(),
+            Self::Other(other) => other.cost(),
+        }
+    }
+
+    fn message(&mut self) -> Option<&mut Envelope> {
+        match self {
+            Self::Message(envelope) => Some(envelope),
+            Self::Other(_) => None,
+        }
+    }
+
+    fn into_delivery(self) -> Delivery {
+        match self {
+            Self::Message(envelope) => Delivery::Message(envelope),
+            Self::Other(other) => *other,
+        }
+    }
 }
 
 /// Result of a read.
@@ -77,10 +110,11 @@ impl Ring {
             start: 0,
             bytes: 0,
             added: 0,
+            counted: 0,
             max_messages: settings.queue_messages,
             max_bytes: settings.queue_bytes,
             overflow: settings.overflow,
-            cursors: Vec::new(),
+            cursors: Vec::with_capacity(1),
             readers: 0,
             asleep: 0,
             rearmost: Rearmost::default(),
@@ -98,14 +132,29 @@ impl Ring {
         if self.skip_without_readers(1) {
             return 0;
         }
-        let cost = item.cost();
-        match &item {
-            Delivery::Message(envelope) => self.footprint.add(1, cost, envelope.piece()),
-            _ => self.footprint.add_cost(1, cost),
-        }
-        (self.bytes, self.added) = (self.bytes + cost, self.added + cost);
-        self.items.push_back(item);
+        self.append(item);
         self.enforce_bounds(wake)
+    }
+
+    /// Like [`push`](Self::push), for one of many items that are added before the budget for clients is checked.
+    pub(crate) fn push_of_many(&mut self, item: Delivery, wake: &mut Vec<Waker>) -> u64 {
+        self.added += item.cost();
+        self.push(item, wake)
+    }
+
+    fn append(&mut self, item: Delivery) {
+        let cost = item.cost();
+        self.bytes += cost;
+        self.items.push_back(match item {
+            Delivery::Message(envelope) => {
+                self.footprint.add(1, cost, envelope.piece());
+                Item::Message(envelope)
+            }
+            other => {
+                self.footprint.add_cost(1, cost);
+                Item::Other(Box::new(other))
+            }
+        });
     }
 
     /// Adds the messages in `range` of a batch, like [`push`](Self::push).
@@ -115,9 +164,9 @@ impl Ring {
         }
         let cost = range.clone().map(|index| batch.cost_at(index)).sum();
         self.footprint.add(range.len(), cost, batch.piece());
-        (self.bytes, self.added) = (self.bytes + cost, self.added + cost);
+        self.bytes += cost;
         let messages = range.len();
-        self.items.extend(batch.clone().range(range).map(Delivery::Message));
+        self.items.extend(batch.clone().range(range).map(Item::Message));
         if messages > 1 && is_planted(Planted::SwappedInBatch) {
             self.items.swap(self.items.len() - 2, self.items.len() - 1);
         }
@@ -146,7 +195,7 @@ impl Ring {
             lost += self.drop_oldest();
         }
         if self.footprint.is_excessive() && !self.has_client() {
-            self.footprint.shrink(&mut self.items);
+            self.footprint.shrink(self.items.iter_mut().map(Item::message));
         }
         self.wake_all(wake);
         lost
@@ -168,10 +217,7 @@ impl Ring {
     /// displaces no other item.
     pub(crate) fn close(&mut self, last: Option<Delivery>, wake: &mut Vec<Waker>) {
         if let Some(last) = last.filter(|_| !self.closed && !self.skip_without_readers(1)) {
-            let cost = last.cost();
-            self.footprint.add_cost(1, cost);
-            self.bytes += cost;
-            self.items.push_back(last);
+            self.append(last);
         }
         self.closed = true;
         self.wake_all(wake);
@@ -186,6 +232,9 @@ impl Ring {
         };
         if cursor.has_ended {
             return Read::Closed;
+        }
+        if cursor.task.is_none() && cursor.is_of_client() {
+            cursor.task = ClientTask::current();
         }
         let before = cursor.position;
         if cursor.lag.is_none() && before == end {
@@ -263,15 +312,15 @@ impl Ring {
             }
             bytes += item.cost();
             taken += 1;
-            messages += u64::from(matches!(item, Delivery::Message(_)));
+            messages += u64::from(matches!(item, Item::Message(_)));
         }
         if self.readers == 1 {
             // There is no other reader: move the items instead of counting references up and down.
             self.bytes -= self.items.drain(..begin).map(|item| item.cost()).sum::<usize>() + bytes;
-            out.extend(self.items.drain(..taken));
+            out.extend(self.items.drain(..taken).map(Item::into_delivery));
             self.start = position + taken as u64;
         } else {
-            out.extend(self.items.range(begin..begin + taken).cloned());
+            out.extend(self.items.range(begin..begin + taken).cloned().map(Item::into_delivery));
         }
         (position + taken as u64, messages)
     }
@@ -308,6 +357,7 @@ impl Ring {
             self.fall_behind();
         }
         self.start += 1;
+        let item = item.into_delivery();
         for lag in self.lags.iter_mut().flatten() {
             lag.miss(&item);
         }

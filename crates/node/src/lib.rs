@@ -95,7 +95,7 @@ pub use self::node::{Node, StartError};
 pub use bellwether_message::views::LiveReport;
 
 #[doc(hidden)]
-pub use bellwether_broker::ClientMemory;
+pub use bellwether_broker::{ClientMemory, ClientTask, Held, Holding};
 #[doc(hidden)]
 pub use bellwether_reporting::audit;
 #[doc(hidden)]

@@ -79,7 +79,7 @@ impl Broker {
                 if !inner.catch_ups.as_mut()?.on_fetched(source, &delivery) {
                     return None;
                 }
-                pushed.lost += inner.ring.push(delivery, &mut pushed.wake);
+                pushed.lost += inner.ring.push_of_many(delivery, &mut pushed.wake);
             }
             list_if_filling(&mut state.filling, group, &mut inner);
             Some(())
@@ -111,17 +111,24 @@ impl Broker {
         Some(inner.ring.has_room_for(running.held()))
     }
 
-    /// Whether a group holds back half a buffer of a source, or with `None` of any source. Its stream should pause then.
+    /// Whether a group holds back half a buffer of a source, or with `None` of any source, or all groups together hold back an
+    /// eighth of the budget for clients. Its stream should pause then.
     pub fn holds_back_much(&self, instance: Instance, slot: Option<SourceSlot>) -> bool {
         let exchange = self.exchange(instance);
         if !exchange.may_catch_up.load(Ordering::Relaxed) {
             return false;
         }
         let state = exchange.lock();
-        let is_much =
-            |running: &Running| slot.is_none_or(|slot| running.slot == slot) && running.fills(2, &state.settings);
-        let mut groups = state.catching_up.values();
-        groups.any(|group| group.lock().running().iter().any(is_much))
+        let (mut held, most) = (0, exchange.memory.limit() / 8 / size_of::<Delivery>());
+        let mut is_much = |running: &Running| {
+            held += running.held().0;
+            running.fills(2, &state.settings) || held > most
+        };
+        state.catching_up.values().any(|group| {
+            let inner = group.lock();
+            let running = inner.running().iter();
+            (running.filter(|running| slot.is_none_or(|slot| running.slot == slot))).any(&mut is_much)
+        })
     }
 
     fn change_waiting(
@@ -217,7 +224,7 @@ impl State {
             self.catching_up.remove(&catch_ups.first);
         }
         for delivery in ended.into_iter().flat_map(|running| running.end(is_complete)) {
-            pushed.lost += inner.ring.push(delivery, &mut pushed.wake);
+            pushed.lost += inner.ring.push_of_many(delivery, &mut pushed.wake);
         }
         list_if_filling(&mut self.filling, group, &mut inner);
     }

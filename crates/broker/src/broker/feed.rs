@@ -55,14 +55,27 @@ impl Broker {
         state.backlog_extent()
     }
 
-    /// The first of `seqs` whose message may have a topic with one of the prefixes, or has left the backlog.
+    /// The first run of `seqs` whose messages may have a topic with one of the prefixes, or have left the backlog. No further
+    /// batch is added to a run of `enough` messages.
     #[doc(hidden)]
-    pub fn first_candidate(&self, instance: Instance, seqs: Range<u64>, prefixes: &TopicPrefixes) -> Option<u64> {
+    pub fn first_candidates(
+        &self,
+        instance: Instance,
+        (seqs, enough): (Range<u64>, u64),
+        prefixes: &TopicPrefixes,
+    ) -> Option<Range<u64>> {
         let mut state = self.exchange(instance).lock();
-        match seqs.start < state.backlog.oldest() {
-            true => Some(seqs.start),
-            false => state.backlog.candidates(seqs, prefixes).next().map(|part| part.start),
+        if seqs.start < state.backlog.oldest() {
+            return Some(seqs);
         }
+        let mut parts = state.backlog.candidates(seqs, prefixes);
+        let mut run = parts.next()?;
+        while run.end - run.start < enough
+            && let Some(part) = parts.next().filter(|part| part.start == run.end)
+        {
+            run.end = part.end;
+        }
+        Some(run)
     }
 
     /// The last run of `seqs` in the backlog whose messages may have a topic with one of the prefixes.

@@ -390,8 +390,7 @@ fn hold<'a>(
     instance: Instance,
     pattern: &Pattern,
 ) -> &'a mut Gates {
-    interest.hold(instance, pattern);
-    let added = interest.added(instance, pattern).unwrap_or_default();
+    let added = interest.hold(instance, pattern);
     gates.entry(pattern.clone()).or_insert_with(|| Gates::new(added))
 }
 

@@ -5,8 +5,8 @@ use std::task::Waker;
 
 use bellwether_message::views::ClientInfo;
 
-use super::{Ring, insert};
-use crate::delivery::Delivery;
+use super::{Item, Ring, insert};
+use crate::client_task::ClientTask;
 
 /// Identifies a cursor of a ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,8 +22,10 @@ pub(super) struct Cursor {
     /// [stopped](Ring::stop) and only keeps its group alive.
     pub(super) has_ended: bool,
     pub(super) waker: Option<Waker>,
-    /// The end of the ring in a round of the budget, and that round. It is renewed once the cursor has read that far.
-    pub(super) owed: (u64, u64),
+    /// Its position in the last round of the budget, and the round since which it has stalled there.
+    pub(super) stalled: (u64, u64),
+    /// The task that reads for a client, once it has read. A client that polls with separate requests may have none.
+    pub(super) task: Option<Arc<ClientTask>>,
     /// Whether the reader is the node itself, not a program.
     is_nodes_own: bool,
     /// The client that reads, if it is known.
@@ -47,7 +49,8 @@ impl Ring {
             lag: None,
             has_ended: false,
             waker: None,
-            owed: (0, 0),
+            stalled: (u64::MAX, 0),
+            task: None,
             is_nodes_own: false,
             client: None,
         };
@@ -133,7 +136,7 @@ impl Ring {
     pub(crate) fn unread_by(&self, id: CursorId) -> (usize, usize) {
         let Some(cursor) = self.cursor(id) else { return (0, 0) };
         let unread = self.items.range(self.index_of(cursor.position)..);
-        (unread.len(), unread.map(Delivery::cost).sum())
+        (unread.len(), unread.map(Item::cost).sum())
     }
 
     fn cursor(&self, id: CursorId) -> Option<&Cursor> {

@@ -228,7 +228,7 @@ proptest! {
             let [ring, single] = &ring;
             prop_assert!(ring.items.len() <= bound);
             prop_assert!(ring.items.len() <= 1 || ring.bytes <= max_bytes);
-            prop_assert_eq!(ring.bytes, ring.items.iter().map(Delivery::cost).sum::<usize>());
+            prop_assert_eq!(ring.bytes, ring.items.iter().map(Item::cost).sum::<usize>());
             prop_assert_eq!((ring.start, ring.end(), ring.bytes), (single.start, single.end(), single.bytes));
             prop_assert!(!readers.is_empty() || ring.items.is_empty(), "no reader is left");
         }

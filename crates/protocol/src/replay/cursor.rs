@@ -116,9 +116,10 @@ impl ReplayCursor {
     fn read_wanted(&mut self, broker: &Broker, mut out: impl FnMut(Delivery) -> bool) -> io::Result<bool> {
         let (begin, mut stop_at) = (self.next, self.next.saturating_add(FILL_MESSAGES));
         while self.next <= self.through && self.next < stop_at {
-            stop_at = stop_at.saturating_add(self.skip_other_topics(broker));
+            let (skipped, candidates) = self.skip_other_topics(broker);
+            stop_at = stop_at.saturating_add(skipped);
             let mut envelopes = std::mem::take(&mut self.scratch);
-            let missing = match self.fetch(broker, &mut envelopes) {
+            let missing = match self.fetch(broker, candidates, &mut envelopes) {
                 // Messages that were read before the error are returned first. The next call runs into the same error.
                 Err(_) if self.next != begin => return Ok(true),
                 fetched => fetched?,
@@ -177,26 +178,27 @@ impl ReplayCursor {
         Ok(self.next <= self.through)
     }
 
-    /// Moves past the batches of the backlog that have none of the topics, and returns how many messages these have. The last
-    /// message is always read: it tells the requester how far the feed has come.
-    fn skip_other_topics(&mut self, broker: &Broker) -> u64 {
+    /// Moves past the batches of the backlog that have none of the topics, and returns how many messages these have, and how
+    /// many to read next. The last message is always read: it tells the requester how far the feed has come.
+    fn skip_other_topics(&mut self, broker: &Broker) -> (u64, usize) {
         // A search also looks at the times of other messages.
         let needs_all = self.searching.is_some() || matches!(self.seeking, Some(Seeking::Time(_)));
         if needs_all || self.is_on_disk_only || self.stored.is_some() || !self.unread.is_empty() {
-            return 0;
+            return (0, READ_MESSAGES);
         }
-        let first = broker.first_candidate(self.instance, self.next..self.through, &self.prefixes);
-        let skipped = first.unwrap_or(self.through) - self.next;
-        self.next += skipped;
-        skipped
+        let seqs = (self.next..self.through, READ_MESSAGES as u64);
+        let run = broker.first_candidates(self.instance, seqs, &self.prefixes);
+        let run = run.unwrap_or(self.through..self.through + 1);
+        let skipped = run.start - std::mem::replace(&mut self.next, run.start);
+        (skipped, (run.end - run.start).clamp(1, READ_MESSAGES as u64) as usize)
     }
 
-    /// Appends the next messages to `out`. If messages before them are gone, returns the last seq that is gone, and
-    /// why.
+    /// Appends the next messages to `out`, of the backlog at most `most`. If messages before them are gone, returns the last seq
+    /// that is gone, and why.
     ///
     /// # Errors
     /// The disk cannot be read at present.
-    fn fetch(&mut self, broker: &Broker, out: &mut Vec<Envelope>) -> io::Result<Option<(u64, GapCause)>> {
+    fn fetch(&mut self, broker: &Broker, most: usize, out: &mut Vec<Envelope>) -> io::Result<Option<(u64, GapCause)>> {
         if !self.unread.is_empty() {
             out.append(&mut self.unread);
             return Ok(None);
@@ -208,7 +210,7 @@ impl ReplayCursor {
             }
             return Ok(missing);
         }
-        let read = broker.read_feed(self.instance, self.next, READ_MESSAGES, out);
+        let read = broker.read_feed(self.instance, self.next, most, out);
         if read.oldest <= self.next {
             self.stored = None;
             return Ok(None);

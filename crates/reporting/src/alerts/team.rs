@@ -83,6 +83,7 @@ impl Team {
     }
 
     /// A number that changes whenever the blocked names may have changed.
+    #[doc(hidden)]
     pub fn version(&self) -> u64 {
         self.node.uses.read().register().changes()
     }
