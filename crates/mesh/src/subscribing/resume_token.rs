@@ -113,6 +113,8 @@ impl ResumeToken {
     /// Sets the position of a feed, in whatever direction.
     pub fn set(&mut self, instance: Instance, source: &Arc<Source>, seq: u64) {
         let at = self.find(source).unwrap_or_else(|at| {
+            // Each client has a token, and most have few sources.
+            self.sources.reserve_exact(1);
             let (source, seqs) = (source.clone(), [None; Instance::COUNT]);
             self.sources.insert(at, SourcePosition { source, seqs });
             at

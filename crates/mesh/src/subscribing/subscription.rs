@@ -417,7 +417,7 @@ impl Subscription {
                         }
                         return Poll::Ready((Some(delivery), true));
                     }
-                    Some(Item::Live(handover)) => match self.go_live(handover) {
+                    Some(Item::Live(handover)) => match self.go_live(*handover) {
                         Some(live) => return Poll::Ready((Some(Delivery::Live(live)), true)),
                         None => continue,
                     },

@@ -32,7 +32,8 @@ pub struct StreamPosition {
     is_alone: bool,
     /// The ends that were reported of feeds that the token names. Their nodes may have come back since.
     ends: Vec<EpochEnded>,
-    following: BTreeMap<Instance, Following>,
+    /// Boxed, since a map has room for eleven at once.
+    following: BTreeMap<Instance, Box<Following>>,
 }
 
 /// How the resume token names the feeds of one instance.

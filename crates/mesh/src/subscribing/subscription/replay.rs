@@ -37,7 +37,7 @@ pub(super) const READ_AHEAD: usize = 256;
 pub(super) enum Item {
     Delivery(Delivery),
     /// The replay has ended.
-    Live(Handover),
+    Live(Box<Handover>),
     /// The subscription, which is live on some nodes, must be handed back. Then it gets it again as
     /// [`Live`](Self::Live).
     Pause(oneshot::Sender<Paused>),

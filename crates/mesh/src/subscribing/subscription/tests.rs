@@ -62,7 +62,7 @@ async fn after_handover(
         };
         items.send(Item::Delivery(Delivery::EpochEnded(ended))).await.unwrap();
     }
-    items.send(Item::Live(handover)).await.unwrap();
+    items.send(Item::Live(Box::new(handover))).await.unwrap();
     for _ in 0..5 {
         let draft = Draft::new(Topic::new("t").unwrap(), "e").text("x");
         broker.publish(INSTANCE, &draft).unwrap();
@@ -98,7 +98,10 @@ async fn messages_of_a_silent_node_are_left_out_until_the_earlier_ones_were_repl
     );
     let live = broker.subscribe(INSTANCE, patterns).unwrap();
     let left_out = vec![LeftOut::new(own.node.clone(), None)];
-    items.send(Item::Live(handover(live, left_out))).await.unwrap();
+    items
+        .send(Item::Live(Box::new(handover(live, left_out))))
+        .await
+        .unwrap();
     (0..3).for_each(|_| publish());
     assert_eq!(read_all(&mut subscription), ["live"]);
     assert!(
@@ -118,7 +121,7 @@ async fn messages_of_a_silent_node_are_left_out_until_the_earlier_ones_were_repl
         ahead: vec![(own, 3)],
         ..handover(paused.live, Vec::new())
     };
-    items.send(Item::Live(rest)).await.unwrap();
+    items.send(Item::Live(Box::new(rest))).await.unwrap();
     assert_eq!(read_all(&mut subscription), ["live", "4"]);
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Delivery, Live, Subscription};
+use bellwether_broker::{Delivery, Holding, Live, Subscription};
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::history::Survey;
 use bellwether_protocol::replay::ReplayStart;
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::after_message::{self, Undated};
 use super::feed::Feed;
 use super::searching::Searching;
-use super::{Handover, Item, Locator, Paused, Subscriber};
+use super::{Handover, Item, Locator, Paused, READ_AHEAD, Subscriber};
 use crate::subscribing::subscription::live_on_some::LeftOut;
 use crate::subscribing::subscription::{FeedPosition, ReplayFrom};
 
@@ -23,6 +23,8 @@ use crate::subscribing::subscription::{FeedPosition, ReplayFrom};
 const CAUGHT_UP_BELOW: u64 = 1_024;
 /// Maximum number of rounds. A subscriber too slow to catch up then goes live as well, and gets a gap.
 const MAX_ROUNDS: usize = 16;
+/// After this many bytes, a replay reads on only when its subscriber has taken everything.
+const READ_AHEAD_BYTES: usize = 256 * 1024;
 
 /// The subscriber has dropped its subscription.
 pub(super) struct Unsubscribed;
@@ -42,6 +44,10 @@ pub(super) struct Run<'a> {
     /// See [`Handover::cut`].
     cut: Vec<(Arc<Source>, u64)>,
     replayed: u64,
+    /// Bytes that were read since the subscriber had last taken everything.
+    ahead: usize,
+    /// Counts these towards the budget, if the subscriber is a client.
+    holding: Option<Holding>,
 }
 
 impl<'a> Run<'a> {
@@ -56,6 +62,8 @@ impl<'a> Run<'a> {
             opened: Vec::new(),
             cut: Vec::new(),
             replayed: 0,
+            ahead: 0,
+            holding: locator.broker.holding_for_replay(),
         }
     }
 
@@ -72,7 +80,8 @@ impl<'a> Run<'a> {
         let Some(anchor) = anchor else {
             let is_passed = |node: &NodeId| self.search.as_ref().is_some_and(|search| search.has_passed(node));
             let incomplete = self.plan.incomplete(is_passed);
-            return self.send_now(Delivery::Live(self.end(incomplete))).await;
+            self.send_now(Delivery::Live(self.end(incomplete))).await?;
+            return self.until_taken().await;
         };
         let Ok(live) = (self.locator.broker).subscribe(self.locator.instance, self.subscriber.patterns.clone()) else {
             return Ok(());
@@ -252,8 +261,14 @@ impl<'a> Run<'a> {
             feed.continue_with(next);
             return Ok(());
         }
+        if self.ahead >= READ_AHEAD_BYTES {
+            self.until_taken().await?;
+        }
         match feed.read().await {
-            Ok(()) => self.plan.of(feed.node()).on_part(&mut feed.progress, &mut feed.ready),
+            Ok(()) => {
+                self.set_ahead(self.ahead + feed.ready.iter().map(Delivery::cost).sum::<usize>());
+                self.plan.of(feed.node()).on_part(&mut feed.progress, &mut feed.ready);
+            }
             Err(err) => {
                 tracing::debug!(node = %feed.node(), err = &err as &dyn std::error::Error, "a replay ended early");
                 self.plan.of(feed.node()).on_failure(&mut feed.progress, err.failure());
@@ -293,7 +308,21 @@ impl<'a> Run<'a> {
             left_out,
             cut: std::mem::take(&mut self.cut),
         };
-        self.pass(Item::Live(handover)).await
+        self.pass(Item::Live(Box::new(handover))).await?;
+        self.until_taken().await
+    }
+
+    /// Waits until the subscriber has taken everything that was read ahead.
+    async fn until_taken(&mut self) -> Result<(), Unsubscribed> {
+        let all = self.subscriber.items.reserve_many(READ_AHEAD).await;
+        drop(all.map_err(|_| Unsubscribed)?);
+        self.set_ahead(0);
+        Ok(())
+    }
+
+    fn set_ahead(&mut self, bytes: usize) {
+        self.ahead = bytes;
+        self.holding.iter_mut().for_each(|holding| holding.set(bytes));
     }
 
     fn end(&self, incomplete: Vec<NodeId>) -> Live {
