@@ -7,11 +7,11 @@ use tokio_util::sync::ReusableBoxFuture;
 
 /// A watch of something that changes rarely.
 #[derive(Debug)]
-pub struct Changes(ReusableBoxFuture<'static, watch::Receiver<()>>);
+pub struct Changes<T = ()>(ReusableBoxFuture<'static, watch::Receiver<T>>);
 
-impl Changes {
+impl<T: Send + Sync + 'static> Changes<T> {
     /// Watches for the changes that the receiver has not seen.
-    pub fn new(changes: watch::Receiver<()>) -> Self {
+    pub fn new(changes: watch::Receiver<T>) -> Self {
         Self(ReusableBoxFuture::new(changed(changes)))
     }
 
@@ -26,7 +26,7 @@ impl Changes {
     }
 }
 
-async fn changed(mut changes: watch::Receiver<()>) -> watch::Receiver<()> {
+async fn changed<T>(mut changes: watch::Receiver<T>) -> watch::Receiver<T> {
     if changes.changed().await.is_err() {
         std::future::pending::<()>().await;
     }

@@ -4,28 +4,23 @@
 //! Deliveries that the client does not read wait in the buffers of its subscriptions, whose overflow policy reports
 //! gaps, so a stuck client affects only itself.
 
-use std::collections::VecDeque;
+use std::io;
 use std::ops::ControlFlow;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::extract::ws::{CloseCode, CloseFrame, Message};
 use bellwether_text::shortened;
-use bytes::{BufMut, Bytes};
-use futures_core::Stream;
-use futures_sink::Sink;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::place::{Charge, Place, Room};
-use crate::shared_output::share;
+use crate::place::{Charge, Room};
 use crate::turn::Turn;
+use crate::web_socket::{Message, ReadError};
 
 /// While the client has not read frames of this size, no further event is handled. One event may exceed the limit.
 const UNREAD_BYTES: usize = 64 * 1024;
-/// Frames above this size are [written directly](Place::write_directly).
-const LARGE_BYTES: usize = 32 * 1024;
+/// What a frame counts for beside its payload.
+const HEAD_BYTES: usize = 2;
 /// For each of these bytes, the client has one more second to read them.
 const BYTES_PER_SECOND: usize = 1 << 20;
 /// Messages, sent and received, before other clients have their turn.
@@ -36,14 +31,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_REASON_BYTES: usize = 123;
 
 /// The connection that carries the frames of a socket: a WebSocket, or a substitute.
-pub trait Carrier: Stream<Item = Result<Message, axum::Error>> + Sink<Message, Error = axum::Error> + Unpin {}
+pub trait Carrier {
+    /// The next message of the client. Not to be called after an error.
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>>;
 
-impl<T: Stream<Item = Result<Message, axum::Error>> + Sink<Message, Error = axum::Error> + Unpin> Carrier for T {}
+    /// Adds a message to the output. Returns how many of its bytes are [shared](crate::share).
+    fn push(&mut self, message: Message) -> usize;
 
-/// A frame that waits for the carrier.
-enum Waiting {
-    Frame(Message),
-    Large(Arc<Place>, Box<[Bytes; 4]>),
+    /// Ready when the client has taken all output. Sets `has_written` if it has taken some.
+    fn poll_flush(&mut self, context: &mut Context<'_>, has_written: &mut bool) -> Poll<io::Result<()>>;
 }
 
 /// The socket of one client.
@@ -51,13 +47,9 @@ pub struct ClientSocket<C> {
     carrier: C,
     /// The client's turn. Received frames are counted; the protocol counts its output.
     pub turn: Turn,
-    /// Frames that the carrier has not taken yet.
-    outbox: VecDeque<Waiting>,
-    /// Whether the client has read everything that the carrier has taken.
-    is_flushed: bool,
     /// Size of the frames since the client had last read everything.
     unread_bytes: usize,
-    /// The part of these that is [shared](share).
+    /// The part of these that is [shared](crate::share).
     shared_bytes: usize,
     charge: Charge,
     room: Room,
@@ -69,6 +61,8 @@ pub struct ClientSocket<C> {
     /// When the socket ends: set while the client reads nothing, and for the closing handshake.
     deadline: Option<Pin<Box<Sleep>>>,
     is_closing: bool,
+    /// Whether the client has closed its side, or what it sends can no longer be read.
+    has_read_all: bool,
     last_received: Instant,
 }
 
@@ -78,8 +72,6 @@ impl<C: Carrier> ClientSocket<C> {
         Self {
             carrier,
             turn: Turn::new(TURN_MESSAGES),
-            outbox: VecDeque::new(),
-            is_flushed: true,
             unread_bytes: 0,
             shared_bytes: 0,
             charge: Charge::new(0),
@@ -89,6 +81,7 @@ impl<C: Carrier> ClientSocket<C> {
             write_timeout,
             deadline: None,
             is_closing: false,
+            has_read_all: false,
             last_received: Instant::now(),
         }
     }
@@ -145,24 +138,21 @@ impl<C: Carrier> ClientSocket<C> {
         self.last_received = Instant::now();
     }
 
-    /// The next text or binary frame of the client. After an error, nothing more comes from it.
-    pub fn poll_received(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, axum::Error>> {
+    /// The next text or binary frame of the client. After an error, the protocol has to [close](Self::close) the socket.
+    pub fn poll_received(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>> {
         // A client may send any number of pings, so they count, too.
-        while !self.turn.is_over() {
-            let received = ready!(Pin::new(&mut self.carrier).poll_next(context));
+        while !self.turn.is_over() && !self.has_read_all {
+            let received = ready!(self.carrier.poll_receive(context));
             self.last_received = Instant::now();
+            self.turn.count(received.as_ref().map_or(0, size));
+            self.has_read_all = matches!(received, Ok(Message::Close(_)) | Err(_));
             match received {
-                Some(Ok(Message::Ping(_) | Message::Pong(_))) => self.turn.count(0),
-                Some(Ok(Message::Close(_))) | None => {
-                    self.outbox.clear();
-                    self.begin_closing();
-                    // The protocol calls `poll_written` next, which ends the socket.
-                    return Poll::Pending;
-                }
-                Some(received) => {
-                    self.turn.count(received.as_ref().map_or(0, size));
-                    return Poll::Ready(received);
-                }
+                Ok(Message::Ping(data)) => self.push(Message::Pong(data)),
+                Ok(Message::Pong(_)) => {}
+                // The protocol calls `poll_written` next, which ends the socket.
+                Ok(close @ Message::Close(_)) => self.begin_closing(Some(close)),
+                Err(ReadError::Gone) => self.begin_closing(None),
+                received => return Poll::Ready(received),
             }
         }
         Poll::Pending
@@ -173,29 +163,20 @@ impl<C: Carrier> ClientSocket<C> {
         if let Some(frame) = frame.into()
             && !self.is_closing
         {
-            self.unread_bytes += size(&frame);
-            let place = (size(&frame) > LARGE_BYTES).then(Place::current).flatten();
-            let waiting = match (frame, place) {
-                (Message::Text(text), Some(place)) => Waiting::Large(place, framed(TEXT, text.into())),
-                (Message::Binary(data), Some(place)) => Waiting::Large(place, framed(BINARY, data)),
-                (frame, _) => Waiting::Frame(frame),
-            };
-            if let Waiting::Large(_, parts) = &waiting {
-                self.shared_bytes += parts[2].len();
-            }
-            self.outbox.push_back(waiting);
+            self.unread_bytes += HEAD_BYTES + size(&frame);
+            self.shared_bytes += self.carrier.push(frame);
         }
     }
 
     /// Closes the socket after everything that waits. The reason is cut to the length that the protocol allows.
-    pub fn close(&mut self, code: CloseCode, reason: &str) {
+    pub fn close(&mut self, code: u16, reason: &str) {
         let reason = shortened(reason, MAX_REASON_BYTES).into();
-        self.push(Message::Close(Some(CloseFrame { code, reason })));
-        self.begin_closing();
+        self.begin_closing(Some(Message::Close(Some((code, reason)))));
     }
 
-    fn begin_closing(&mut self) {
+    fn begin_closing(&mut self, last: Option<Message>) {
         if !self.is_closing {
+            self.push(last);
             self.is_closing = true;
             self.deadline = Some(Box::pin(sleep(CLOSE_TIMEOUT)));
         }
@@ -205,13 +186,16 @@ impl<C: Carrier> ClientSocket<C> {
     /// or with a break once the socket has ended: the client is gone or reads nothing, or the closing handshake is
     /// over. Pending if there was nothing to write, so call it when no more events are ready.
     pub fn poll_written(&mut self, context: &mut Context<'_>) -> Poll<ControlFlow<()>> {
-        let has_written = match self.write(context) {
-            Ok(has_written) => has_written,
-            Err(err) => {
+        let mut has_written = false;
+        if self.unread_bytes > 0
+            && let Poll::Ready(flushed) = self.carrier.poll_flush(context, &mut has_written)
+        {
+            if let Err(err) = flushed {
                 tracing::debug!(%err, "a client's WebSocket ended early");
                 return Poll::Ready(ControlFlow::Break(()));
             }
-        };
+            (has_written, self.unread_bytes, self.shared_bytes) = (true, 0, 0);
+        }
         self.charge.set(self.unread_bytes - self.shared_bytes);
         if has_written {
             self.renew_time_to_read();
@@ -221,16 +205,17 @@ impl<C: Carrier> ClientSocket<C> {
         if has_written {
             return Poll::Ready(ControlFlow::Continue(()));
         }
-        if self.outbox.is_empty() && self.is_flushed {
+        if self.unread_bytes == 0 {
             if !self.is_closing {
                 return Poll::Pending;
             }
             // Frames that still arrive during the closing handshake do not matter.
-            while let Poll::Ready(received) = Pin::new(&mut self.carrier).poll_next(context) {
-                if !matches!(received, Some(Ok(_))) {
-                    return Poll::Ready(ControlFlow::Break(()));
-                }
+            while self.poll_received(context).is_ready() {}
+            if self.has_read_all {
+                return Poll::Ready(ControlFlow::Break(()));
             }
+            // Wakes the task if the turn is over.
+            let _ = self.turn.poll_next(context);
         }
         if self.unread_bytes >= UNREAD_BYTES {
             // Nothing is read from the client, either.
@@ -244,57 +229,13 @@ impl<C: Carrier> ClientSocket<C> {
         }
         Poll::Ready(ControlFlow::Break(()))
     }
-
-    /// Returns whether the client has read something.
-    fn write(&mut self, context: &mut Context<'_>) -> Result<bool, axum::Error> {
-        let mut carrier = Pin::new(&mut self.carrier);
-        let mut has_written = false;
-        while !self.outbox.is_empty() && carrier.as_mut().poll_ready(context)?.is_ready() {
-            if matches!(self.outbox.front(), Some(Waiting::Large(..)))
-                && carrier.as_mut().poll_flush(context)?.is_pending()
-            {
-                break;
-            }
-            match self.outbox.pop_front() {
-                Some(Waiting::Large(place, parts)) => place.write_directly(*parts),
-                Some(Waiting::Frame(frame)) => carrier.as_mut().start_send(frame)?,
-                None => {}
-            }
-            (has_written, self.is_flushed) = (true, false);
-        }
-        if self.outbox.is_empty() && !self.is_flushed && carrier.poll_flush(context)?.is_ready() {
-            (has_written, self.is_flushed, self.unread_bytes, self.shared_bytes) = (true, true, 0, 0);
-        }
-        Ok(has_written)
-    }
-}
-
-/// The first bytes of a whole text frame, and of a binary one (RFC 6455, section 5.2).
-const TEXT: u8 = 0x81;
-const BINARY: u8 = 0x82;
-
-/// The head of a frame of at least 126 bytes, and the [parts](share) of its payload.
-fn framed(first: u8, payload: Bytes) -> Box<[Bytes; 4]> {
-    let mut head = vec![first];
-    match u16::try_from(payload.len()) {
-        Ok(len) => {
-            head.push(126);
-            head.put_u16(len);
-        }
-        Err(_) => {
-            head.push(127);
-            head.put_u64(payload.len() as u64);
-        }
-    }
-    let [beginning, shared, end] = share(payload);
-    Box::new([head.into(), beginning, shared, end])
 }
 
 fn size(frame: &Message) -> usize {
     match frame {
         Message::Text(text) => text.len(),
-        Message::Binary(data) => data.len(),
-        _ => 0,
+        Message::Binary(data) | Message::Ping(data) | Message::Pong(data) => data.len(),
+        Message::Close(_) => 0,
     }
 }
 
@@ -302,7 +243,6 @@ fn size(frame: &Message) -> usize {
 mod tests {
     use std::task::Waker;
 
-    use axum::body::Bytes;
     use tokio::time::advance;
 
     use super::*;
@@ -312,30 +252,16 @@ mod tests {
     /// Sends pings without end, and reads nothing.
     struct Client;
 
-    impl Stream for Client {
-        type Item = Result<Message, axum::Error>;
-
-        fn poll_next(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-            Poll::Ready(Some(Ok(Message::Ping(Bytes::new()))))
-        }
-    }
-
-    impl Sink<Message> for Client {
-        type Error = axum::Error;
-
-        fn poll_ready(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
-            Poll::Pending
+    impl Carrier for Client {
+        fn poll_receive(&mut self, _: &mut Context<'_>) -> Poll<Result<Message, ReadError>> {
+            Poll::Ready(Ok(Message::Ping(Vec::new())))
         }
 
-        fn start_send(self: Pin<&mut Self>, _: Message) -> Result<(), axum::Error> {
-            Ok(())
+        fn push(&mut self, _: Message) -> usize {
+            0
         }
 
-        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
-            Poll::Pending
-        }
-
-        fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
+        fn poll_flush(&mut self, _: &mut Context<'_>, _: &mut bool) -> Poll<io::Result<()>> {
             Poll::Pending
         }
     }
@@ -351,7 +277,7 @@ mod tests {
     async fn a_client_that_leaves_much_unread_is_not_silent_and_has_its_time_to_read() {
         let mut socket = ClientSocket::new(Client, WRITE_TIMEOUT);
         let mut context = Context::from_waker(Waker::noop());
-        socket.push(Message::Text("x".repeat(UNREAD_BYTES).into()));
+        socket.push(Message::Text("x".repeat(UNREAD_BYTES)));
         assert!(!socket.has_capacity());
         assert!(socket.poll_written(&mut context).is_pending());
         advance(WRITE_TIMEOUT / 2).await;

@@ -28,6 +28,9 @@ const EXTRA_CONNECTIONS: usize = 64;
 const RESERVED_FILES: usize = 512;
 /// Subscribers leave this part of all connections to publishers and operators.
 const RESERVED_PARTS: usize = 8;
+/// Time for new connections to begin their sessions before further ones are refused, and the interval of looking at them.
+const SESSIONS_WITHIN: Duration = Duration::from_secs(1);
+const SESSIONS_POLL: Duration = Duration::from_millis(10);
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
@@ -45,6 +48,8 @@ pub struct Connections {
     tasks: JoinSet<()>,
     /// Counts the extra connections: each holds a reference, in addition to the reference here.
     extra: Arc<()>,
+    /// For how long the listener has [waited](Self::wait_for_sessions) since too many connections are idle.
+    waited: Duration,
     refusals: LogThrottle,
     may_join_node: bool,
 }
@@ -59,6 +64,7 @@ impl Connections {
             max_idle,
             tasks: JoinSet::new(),
             extra: Arc::default(),
+            waited: Duration::ZERO,
             refusals: LogThrottle::default(),
             may_join_node: false,
         }
@@ -103,6 +109,7 @@ impl Connections {
                 Some(ended) = self.tasks.join_next() => self.on_ended(ended),
                 accepted = poll_fn(&mut accept_next), if has_capacity => match accepted {
                     Ok(client) => {
+                        self.wait_for_sessions().await;
                         let extra = self.is_full().then(|| self.extra.clone());
                         let serving = Box::pin(serve(client, extra.is_some()));
                         let serving = Box::pin(Place::serve(self.node.client_memory().clone(), serving));
@@ -129,12 +136,32 @@ impl Connections {
         }
     }
 
+    fn has_too_many_idle(&self) -> bool {
+        self.tasks.len() >= self.max_idle + self.access.open_sessions()
+    }
+
+    /// When a crowd connects at once, its requests come a moment later. So before anybody is refused, further clients wait in the
+    /// kernel's accept queue, once.
+    async fn wait_for_sessions(&mut self) {
+        while self.has_too_many_idle() {
+            if self.waited >= SESSIONS_WITHIN {
+                return;
+            }
+            tokio::time::sleep(SESSIONS_POLL).await;
+            self.waited += SESSIONS_POLL;
+            while let Some(ended) = self.tasks.try_join_next() {
+                self.on_ended(ended);
+            }
+        }
+        self.waited = Duration::ZERO;
+    }
+
     /// Whether the next connection is an extra one.
     fn is_full(&self) -> bool {
         let open = self.tasks.len();
         let (most, lacking) = max_open(&self.node);
         let has_files = Arc::strong_count(&OPEN) <= most;
-        if has_files && open < self.max_idle + self.access.open_sessions() {
+        if has_files && !self.has_too_many_idle() {
             return false;
         }
         self.node.client_memory().refused.add(1);
@@ -190,6 +217,18 @@ pub fn admit_subscriber(node: &Node) -> Result<(), Refusal> {
         "this node has no place for more subscribers: its limit of {lacking} allows {most}; try another node, or again later"
     );
     Err(Refusal::new(Reason::TooManyConnections, words))
+}
+
+/// Serves a client that has a session, but no connection of its own. It counts like one.
+pub fn serve_without_socket<S: Future<Output = ()>, F: FnOnce() -> S>(
+    node: &Node,
+    serve: F,
+) -> impl Future<Output = ()> + use<S, F> {
+    let (place, memory) = (OPEN.clone(), node.client_memory().clone());
+    async move {
+        Place::serve(memory, Box::pin(async { serve().await })).await;
+        drop(place);
+    }
 }
 
 /// The number of connections for which the process has memory and may open files, and which of the two limits that number.

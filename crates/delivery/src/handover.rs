@@ -4,42 +4,49 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::extract::ws::{WebSocket, WebSocketUpgrade};
-use axum::http::HeaderMap;
-use axum::http::header::USER_AGENT;
-use axum::response::Response;
+use axum::extract::FromRequestParts;
+use axum::http::header::{
+    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
+    USER_AGENT,
+};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bellwether_access::Session;
-use tokio::sync::mpsc;
+use bellwether_lock::Mutex;
+use hyper::upgrade::OnUpgrade;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio_util::sync::CancellationToken;
 
-/// Size of the read buffer of a WebSocket.
-const READ_BYTES: usize = 16 * 1024;
-/// Frames are written to the kernel when this many bytes wait, or no more follow. The buffer grows only in a burst.
-const WRITE_BYTES: usize = 32 * 1024;
+use crate::web_socket::WebSocket;
+
+/// What the node appends to the key of a client before it hashes it (RFC 6455, section 4.2.2).
+const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// The task of a connection after HTTP.
 pub type UpgradedSession = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Passes a session from a request handler to the connection's task. An extension of each request.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Handover {
-    sessions: mpsc::Sender<UpgradedSession>,
+    session: Arc<Mutex<Option<UpgradedSession>>>,
     stop: CancellationToken,
     /// IP address and port of the client, or its user id.
     address: Arc<str>,
 }
 
 impl Handover {
-    /// Creates the handover of one connection. `address` is the client's address, or its user id. The receiver yields
-    /// the session, or `None` once every copy of the handover is dropped without one.
-    pub fn new(stop: CancellationToken, address: &str) -> (Self, mpsc::Receiver<UpgradedSession>) {
-        let (sessions, handed_over) = mpsc::channel(1);
-        let this = Self {
-            sessions,
-            stop,
-            address: address.into(),
-        };
-        (this, handed_over)
+    /// Creates the handover of one connection. `address` is the client's address, or its user id.
+    pub fn new(stop: CancellationToken, address: &str) -> Self {
+        let (session, address) = (Arc::default(), address.into());
+        Self { session, stop, address }
+    }
+
+    /// The session, if a request has opened one.
+    pub fn into_session(self) -> Option<UpgradedSession> {
+        self.session.lock().take()
     }
 
     /// Cancelled when the gateway stops.
@@ -60,27 +67,90 @@ impl Handover {
     /// the session; if the connection is gone, that is dropped.
     pub fn upgrade<S: Future<Output = ()> + Send + 'static>(
         self,
-        upgrade: WebSocketUpgrade,
+        upgrade: Upgrade,
         protocol: &'static str,
         max_frame_bytes: usize,
         session: impl FnOnce(WebSocket) -> S + Send + 'static,
     ) -> Response {
-        upgrade
-            .protocols([protocol])
-            .read_buffer_size(READ_BYTES)
-            .write_buffer_size(WRITE_BYTES)
-            .max_frame_size(max_frame_bytes)
-            .max_message_size(max_frame_bytes)
-            .on_failed_upgrade(|err| tracing::debug!(%err, "client disconnected during the upgrade to a WebSocket"))
-            .on_upgrade(async move |socket| {
-                let _ = self.sessions.send(Box::pin(async move { session(socket).await })).await;
-            })
+        let (connection, offered) = (upgrade.connection, upgrade.protocols.iter());
+        *self.session.lock() = Some(Box::pin(async move {
+            let socket = match connection.await {
+                Ok(connection) => WebSocket::new(connection, max_frame_bytes),
+                Err(err) => return tracing::debug!(%err, "client disconnected during the upgrade to a WebSocket"),
+            };
+            session(socket).await;
+        }));
+        let mut offered = offered.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+        let is_offered = offered.any(|name| name.trim_ascii() == protocol.as_bytes());
+        let headers = (
+            [(CONNECTION, "upgrade"), (UPGRADE, "websocket")],
+            [(SEC_WEBSOCKET_ACCEPT, upgrade.accept)],
+            is_offered.then_some([(SEC_WEBSOCKET_PROTOCOL, protocol)]),
+        );
+        (StatusCode::SWITCHING_PROTOCOLS, headers, ()).into_response()
+    }
+}
+
+impl std::fmt::Debug for Handover {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Handover").field(&self.address).finish()
+    }
+}
+
+/// A request for a WebSocket. If a request is none, the rejection says what it lacks.
+#[derive(Debug)]
+pub struct Upgrade {
+    connection: OnUpgrade,
+    /// The answer to the key of the client.
+    accept: String,
+    protocols: Vec<HeaderValue>,
+}
+
+impl<S: Sync> FromRequestParts<S> for Upgrade {
+    type Rejection = &'static str;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
+        let headers = &parts.headers;
+        let text = |name| {
+            headers
+                .get(name)
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default()
+        };
+        let rules = [
+            (parts.method == Method::GET, "the method must be `GET`"),
+            (
+                text(CONNECTION).to_ascii_lowercase().contains("upgrade"),
+                "the header `Connection` must have `upgrade`",
+            ),
+            (
+                text(UPGRADE).eq_ignore_ascii_case("websocket"),
+                "the header `Upgrade` must be `websocket`",
+            ),
+            (
+                text(SEC_WEBSOCKET_VERSION) == "13",
+                "the header `Sec-WebSocket-Version` must be `13`",
+            ),
+        ];
+        if let Some((_, broken)) = rules.into_iter().find(|(holds, _)| !holds) {
+            return Err(broken);
+        }
+        let key = headers
+            .get(SEC_WEBSOCKET_KEY)
+            .ok_or("the header `Sec-WebSocket-Key` is missing")?;
+        Ok(Self {
+            accept: STANDARD.encode(digest(
+                &SHA1_FOR_LEGACY_USE_ONLY,
+                &[key.as_bytes(), KEY_SUFFIX].concat(),
+            )),
+            protocols: headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().cloned().collect(),
+            connection: parts.extensions.remove().ok_or("a WebSocket needs HTTP/1.1")?,
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
     use bellwether_access::Access;
 
     use super::*;
@@ -88,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_client_is_recognised_by_its_address_and_its_headers() {
-        let (handover, _) = Handover::new(CancellationToken::new(), "10.0.0.7:4000");
+        let handover = Handover::new(CancellationToken::new(), "10.0.0.7:4000");
         let caller = Transport::Tcp.authenticate(&Access::open(), None).unwrap();
         let session = caller.open_session().unwrap();
         let headers = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static("curl/8.5.0"))]);

@@ -3,7 +3,7 @@
 //! - **Connections.** [`Connections`] accepts clients, within limits. [`Transport`] is the way in which a client is
 //!   connected. Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
 //!   lost its access. [`serve_on_threads`] moves clients to the thread that suits them. A connection that leaves
-//!   HTTP continues in a [`Handover`], as a [`ClientSocket`].
+//!   HTTP continues in a [`Handover`], as a [`ClientSocket`] over a [`WebSocket`].
 //! - **Publishing.** [`Publication`] checks a message and publishes it. [`PublishOptions`] are the conditions that its
 //!   publisher asks for, such as confirmations by peers. [`PendingPublishes`] has the unfinished publications of one
 //!   client. [`append()`] adds messages to a stream.
@@ -24,6 +24,7 @@ mod shared_output;
 mod threads;
 mod transport;
 mod turn;
+mod web_socket;
 
 mod appending;
 mod assurance;
@@ -58,17 +59,17 @@ pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
 };
 pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
-pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber};
+pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber, serve_without_socket};
 pub use self::denied_copies::DeniedTopics;
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,
 };
-pub use self::handover::{Handover, UpgradedSession};
+pub use self::handover::{Handover, Upgrade, UpgradedSession};
 pub use self::job_json::JobJson;
 pub use self::log_throttle::LogThrottle;
 pub use self::notice::notice;
 pub use self::pending_publishes::{Outcome, PendingPublishes};
-pub use self::place::{Charge, Place, Room};
+pub use self::place::{Charge, Room, UnfinishedInput, read_ahead};
 pub use self::publication::{
     Publication, check_destination, check_json_depth, check_not_of_process, max_payload_bytes, without_byte_order_mark,
 };
@@ -82,3 +83,4 @@ pub use self::shared_output::{SHARED_FROM_BYTES, share};
 pub use self::threads::{MovingStream, serve_on_threads};
 pub use self::transport::Transport;
 pub use self::turn::Turn;
+pub use self::web_socket::{Message, ReadError, WebSocket, close_code};

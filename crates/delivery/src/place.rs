@@ -1,28 +1,25 @@
 //! The place of a connection at its node: its output counts towards the [budget for clients](ClientMemory).
 //!
 //! Protocols [charge](Charge) what they have rendered, and render more only while there is [room](Room). While memory is short, a
-//! connection is closed if its client does not read.
+//! connection is closed if its client does not read, or does not finish a large message.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bellwether::ClientMemory;
-use bellwether_lock::Mutex;
-use bytes::{Buf, Bytes};
-use tokio::io::AsyncWrite;
+use bellwether::{ClientMemory, ClientTask, Held, Holding};
 use tokio::time::{Sleep, sleep};
 
-/// While memory is short, a client has this long to read the output that it has. Requests wait longer for room.
+/// While memory is short, a client has this long to read its output, or to finish its input. Requests wait longer for room.
 const READ_WITHIN: Duration = Duration::from_secs(2);
 /// One charge counts for at most this part of the budget, so that a single large answer holds nobody up.
 const CHARGE_PARTS: usize = 4;
+/// Unfinished input up to this size does not count. A connection has room for one read anyway.
+const FREE_INPUT_BYTES: usize = 16 * 1024;
 
 tokio::task_local! {
     static PLACE: Arc<Place>;
@@ -30,38 +27,38 @@ tokio::task_local! {
 
 /// What the parts that serve one connection share.
 #[derive(Debug)]
-pub struct Place {
+pub(crate) struct Place {
     pub(crate) memory: Arc<ClientMemory>,
-    /// Bytes of output so far: all, and those that are written or dropped.
+    /// Bytes of output and unfinished input so far: all, and those that are no longer held.
     charged: AtomicU64,
     released: AtomicU64,
-    /// The rest of a frame that is [written directly](Self::write_directly), and whether there is any.
-    direct: Mutex<VecDeque<Bytes>>,
-    has_direct: AtomicBool,
 }
 
 impl Place {
     /// The place of the connection that the present task serves. `None` in other tasks.
-    pub fn current() -> Option<Arc<Self>> {
+    pub(crate) fn current() -> Option<Arc<Self>> {
         PLACE.try_with(Arc::clone).ok()
     }
 
     /// Serves a connection until it ends, or has to make room.
     pub(crate) async fn serve(memory: Arc<ClientMemory>, serving: Pin<Box<impl Future<Output = ()>>>) {
-        let (charged, released, direct, has_direct) = Default::default();
+        let (charged, released) = Default::default();
         let this = Arc::new(Self {
             memory,
             charged,
             released,
-            direct,
-            has_direct,
         });
         let (mut serving, mut awaited) = (pin!(PLACE.scope(this.clone(), serving)), None);
-        poll_fn(|context| match serving.as_mut().poll(context) {
+        let serving = poll_fn(|context| match serving.as_mut().poll(context) {
             Poll::Pending => this.poll_stalled(&mut awaited, context),
             ended => ended,
-        })
-        .await;
+        });
+        ClientTask::run(serving, || this.released.load(Relaxed) < this.charged.load(Relaxed)).await;
+    }
+
+    fn on_changed(&self, before: usize, bytes: usize) {
+        let total = if bytes > before { &self.charged } else { &self.released };
+        total.fetch_add(bytes.abs_diff(before) as u64, Relaxed);
     }
 
     /// What one charge of this size counts for.
@@ -80,40 +77,11 @@ impl Place {
             ready!(timer.as_mut().poll(context));
             if released < *up_to && self.memory.is_short() {
                 self.memory.closed.add(1);
-                tracing::debug!("closing a connection that does not read, to make room for other clients");
+                tracing::debug!("closing a connection that stalls, to make room for other clients");
                 return Poll::Ready(());
             }
             *awaited = None;
         }
-    }
-
-    /// Has these bytes written before anything else, by [`poll_direct`](Self::poll_direct). The library for WebSockets would
-    /// copy a large frame into a buffer that never shrinks.
-    pub(crate) fn write_directly(&self, parts: [Bytes; 4]) {
-        self.direct
-            .lock()
-            .extend(parts.into_iter().filter(|part| !part.is_empty()));
-        self.has_direct.store(true, Relaxed);
-    }
-
-    /// Writes what bypasses the protocol. The socket of the connection calls this before each write and flush.
-    pub fn poll_direct(
-        &self,
-        mut socket: Pin<&mut impl AsyncWrite>,
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.has_direct.load(Relaxed) {
-            let mut direct = self.direct.lock();
-            while let Some(part) = direct.front_mut() {
-                match ready!(socket.as_mut().poll_write(context, part))? {
-                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                    written => part.advance(written),
-                }
-                direct.pop_front_if(|part| part.is_empty());
-            }
-            self.has_direct.store(false, Relaxed);
-        }
-        Poll::Ready(Ok(()))
     }
 }
 
@@ -140,12 +108,10 @@ impl Charge {
         };
         let bytes = place.counted(bytes);
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if bytes > before {
-            place.charged.fetch_add((bytes - before) as u64, Relaxed);
-            place.memory.add_output(bytes - before);
-        } else {
-            place.released.fetch_add((before - bytes) as u64, Relaxed);
-            place.memory.remove_output(before - bytes);
+        place.on_changed(before, bytes);
+        match bytes > before {
+            true => place.memory.add_output(bytes - before),
+            false => place.memory.remove_output(before - bytes),
         }
     }
 }
@@ -153,6 +119,42 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+/// Counts messages that were read for the connection of the present task, and are not rendered yet. `None` in other tasks.
+pub fn read_ahead(bytes: usize) -> Option<Holding> {
+    let mut holding = Holding::new(Place::current()?.memory.clone(), Held::ReadAhead);
+    holding.set(bytes);
+    Some(holding)
+}
+
+/// The beginning of a message that a client is sending. Outside the task of a connection, it counts nothing.
+#[derive(Debug)]
+pub struct UnfinishedInput {
+    place: Option<(Arc<Place>, Holding)>,
+    bytes: usize,
+}
+
+impl UnfinishedInput {
+    /// For the connection of the present task.
+    pub fn current() -> Self {
+        let holding = |place: Arc<Place>| (place.clone(), Holding::new(place.memory.clone(), Held::Input));
+        let place = Place::current().map(holding);
+        Self { place, bytes: 0 }
+    }
+
+    /// Says how many bytes have arrived of the message. Returns whether more may be read. If not, the task is woken within
+    /// two seconds.
+    pub fn set(&mut self, bytes: usize) -> bool {
+        let bytes = if bytes > FREE_INPUT_BYTES { bytes } else { 0 };
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        let Some((place, holding)) = self.place.as_mut().filter(|_| before + bytes > 0) else {
+            return true;
+        };
+        place.on_changed(before, bytes);
+        holding.set(bytes);
+        bytes == 0 || !holding.is_full()
     }
 }
 

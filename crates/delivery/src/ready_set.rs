@@ -10,7 +10,8 @@ use bellwether_lock::Mutex;
 /// A set whose items are polled once they were woken, in turn. For one task.
 #[derive(Debug)]
 pub struct ReadySet<T> {
-    items: BTreeMap<u64, (T, Arc<ItemWaker>)>,
+    /// Boxed, since half of the places of a map are empty, and most of a small one.
+    items: BTreeMap<u64, (Box<T>, Arc<ItemWaker>)>,
     next_key: u64,
     woken: Arc<Mutex<Woken>>,
 }
@@ -50,7 +51,7 @@ impl<T> ReadySet<T> {
             is_woken: AtomicBool::new(false),
         });
         waker.wake_by_ref();
-        self.items.insert(key, (item, waker));
+        self.items.insert(key, (Box::new(item), waker));
         key
     }
 
@@ -129,12 +130,12 @@ impl<T> ReadySet<T> {
 
     /// The item with a key.
     pub fn get_mut(&mut self, key: u64) -> Option<&mut T> {
-        self.items.get_mut(&key).map(|(item, _)| item)
+        self.items.get_mut(&key).map(|(item, _)| &mut **item)
     }
 
     /// Removes the item with a key.
     pub fn remove(&mut self, key: u64) -> Option<T> {
-        self.items.remove(&key).map(|(item, _)| item)
+        self.items.remove(&key).map(|(item, _)| *item)
     }
 
     /// Removes the items for which this does not hold. Calls it for the oldest first.
@@ -144,7 +145,7 @@ impl<T> ReadySet<T> {
 
     /// The items, the oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.items.values().map(|(item, _)| item)
+        self.items.values().map(|(item, _)| &**item)
     }
 
     /// Number of items.

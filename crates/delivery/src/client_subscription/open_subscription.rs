@@ -78,7 +78,7 @@ impl OpenSubscription {
             let search = filter.search.clone().map(|search| (*search, session.caller().clone()));
             waiting.spawn(async move { node.subscribe_without_report(instance, patterns, options, search).await });
         }
-        let mut subscriptions = Vec::new();
+        let mut subscriptions = Vec::with_capacity(waiting.len());
         while let Some(subscribed) = waiting.join_next().await {
             let subscription = subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
             subscriptions.push(subscription);

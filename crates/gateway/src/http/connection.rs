@@ -66,7 +66,8 @@ async fn serve_client(
 ) {
     let address = client.origin();
     let opened = tokio::select! {
-        opened = client.open() => opened,
+        // Boxed, since a handshake of TLS is larger than all that follows.
+        opened = Box::pin(client.open()) => opened,
         () = stop.cancelled() => return,
     };
     let (stream, peer) = match opened {
@@ -77,10 +78,9 @@ async fn serve_client(
         }
     };
     let (stream, returned) = LentStream::new(stream);
-    let (handover, mut handed_over) = Handover::new(stop.clone(), &address);
-    serve_requests(stream, peer, handover, router, idle, is_extra, &stop).await;
-    // All copies of the handover are dropped, so this is `None` unless a request has opened a WebSocket.
-    if let Some(session) = handed_over.recv().await {
+    let handover = Handover::new(stop.clone(), &address);
+    serve_requests(stream, peer, handover.clone(), router, idle, is_extra, &stop).await;
+    if let Some(session) = handover.into_session() {
         session.await;
     }
     let closing = async {

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bellwether_delivery::Place;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -32,7 +31,6 @@ pub(crate) struct LentStream {
     returned: Option<oneshot::Sender<Box<dyn Stream>>>,
     /// Set whenever something is received from the client.
     pub(crate) has_received: Arc<AtomicBool>,
-    place: Option<Arc<Place>>,
 }
 
 impl LentStream {
@@ -43,7 +41,6 @@ impl LentStream {
             stream: Some(stream),
             returned: Some(sender),
             has_received: Arc::default(),
-            place: Place::current(),
         };
         (this, returned)
     }
@@ -53,14 +50,6 @@ impl LentStream {
             .as_mut()
             .map(Pin::new)
             .ok_or(io::ErrorKind::NotConnected.into())
-    }
-
-    /// The stream, once a frame that has bypassed its protocol is written.
-    fn poll_writable(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Box<dyn Stream>>>> {
-        if let Some((place, stream)) = self.place.as_ref().zip(self.stream.as_mut()) {
-            ready!(place.poll_direct(Pin::new(stream), context))?;
-        }
-        Poll::Ready(self.stream())
     }
 }
 
@@ -107,11 +96,11 @@ impl AsyncRead for LentStream {
 
 impl AsyncWrite for LentStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_writable(context))?.poll_write(context, bytes)
+        self.stream()?.poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_writable(context))?.poll_flush(context)
+        self.stream()?.poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -123,7 +112,7 @@ impl AsyncWrite for LentStream {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_writable(context))?.poll_write_vectored(context, parts)
+        self.stream()?.poll_write_vectored(context, parts)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -17,11 +17,9 @@ pub use self::protocol::check_socket_frames;
 
 use axum::Extension;
 use axum::extract::State;
-use axum::extract::ws::WebSocketUpgrade;
-use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use bellwether_delivery::{Handover, Reason, Refusal};
+use bellwether_delivery::{Handover, Reason, Refusal, Upgrade};
 
 use self::task::SocketTask;
 use crate::api::Api;
@@ -46,10 +44,10 @@ pub(crate) async fn socket(
     client: Client,
     headers: HeaderMap,
     Extension(handover): Extension<Handover>,
-    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+    upgrade: Result<Upgrade, &'static str>,
 ) -> Result<Response, Refusal> {
     let upgrade = upgrade.map_err(|err| {
-        let words = format!("this path accepts only WebSockets: {}", err.body_text());
+        let words = format!("this path accepts only WebSockets: {err}");
         Refusal::new(Reason::BadUpgrade, words)
     })?;
     handover.identify(client.session(), &headers, "");

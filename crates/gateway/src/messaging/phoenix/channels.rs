@@ -5,8 +5,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use axum::extract::ws::Message;
-use bellwether_delivery::{Beginning, Reason, Refusal};
+use bellwether_delivery::{Beginning, Message, Reason, Refusal};
 
 use crate::messaging::phoenix::frame::{self, ClientFrame, Payload};
 use crate::messaging::phoenix::join;

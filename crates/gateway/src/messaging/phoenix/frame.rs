@@ -14,8 +14,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use axum::extract::ws::Message;
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::{Message, Reason, Refusal};
 use bellwether_text::without_middle;
 use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -219,7 +218,7 @@ pub(crate) fn text_frame(
     }
     frame.push_str(payload);
     frame.push(']');
-    Message::Text(frame.into())
+    Message::Text(frame)
 }
 
 /// A binary frame with these texts. `None` if one of them exceeds [`MAX_TEXT_BYTES`].
@@ -234,7 +233,7 @@ pub(crate) fn binary_frame(texts: &[&str], data: &[u8]) -> Option<Message> {
         frame.extend_from_slice(text.as_bytes());
     }
     frame.extend_from_slice(data);
-    Some(Message::Binary(frame.into()))
+    Some(Message::Binary(frame))
 }
 
 /// Why a frame is invalid.

@@ -18,15 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::State;
-use axum::extract::ws::{Message, Utf8Bytes, close_code};
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bellwether::{Node, NodeId};
-use bellwether_delivery::{Handover, Reason, Refusal, Transport};
+use bellwether_delivery::{
+    Handover, Message, Reason, Refusal, Transport, admit_subscriber, close_code, serve_without_socket,
+};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Raw, Subject};
 use serde::Serialize;
@@ -69,7 +70,7 @@ struct PollResponse<'a> {
     status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<&'a str>,
-    messages: Vec<&'a str>,
+    messages: &'a [String],
 }
 
 /// Opens a session, or returns the messages of one.
@@ -164,6 +165,7 @@ fn open(
     handover: &Handover,
     headers: &HeaderMap,
 ) -> Result<Response, PollError> {
+    admit_subscriber(&opener.node)?;
     let mut setup = opener.authenticate(token, peer, handover, headers)?;
     setup.has_binary_frames = false;
     let session = setup.session.clone();
@@ -173,8 +175,9 @@ fn open(
     sessions.0.lock().insert(token.clone(), Arc::new(client));
     let opened = response(answer(410, Some(&token), &[]));
     // Unlike a WebSocket, it has no connection whose task could serve it.
+    let serving = serve_without_socket(&opener.node, || serve(socket, setup));
     tokio::spawn(async move {
-        serve(socket, setup).await;
+        serving.await;
         sleep(KEPT_AFTER_END).await;
         sessions.0.lock().remove(&token);
         drop(session);
@@ -196,9 +199,9 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 fn message(line: &[u8]) -> Message {
     let bytes = (!line.starts_with(b"[")).then(|| STANDARD.decode(line).ok()).flatten();
     match (bytes, std::str::from_utf8(line)) {
-        (Some(bytes), _) => Message::Binary(bytes.into()),
-        (None, Ok(text)) => Message::Text(text.to_owned().into()),
-        (None, Err(_)) => Message::Binary(Bytes::new()),
+        (Some(bytes), _) => Message::Binary(bytes),
+        (None, Ok(text)) => Message::Text(text.to_owned()),
+        (None, Err(_)) => Message::Binary(Vec::new()),
     }
 }
 
@@ -211,8 +214,7 @@ fn ended(end: Ended) -> Vec<u8> {
     }
 }
 
-fn answer(status: u16, token: Option<&str>, messages: &[Utf8Bytes]) -> Vec<u8> {
-    let messages = messages.iter().map(Utf8Bytes::as_str).collect();
+fn answer(status: u16, token: Option<&str>, messages: &[String]) -> Vec<u8> {
     let answer = PollResponse {
         status,
         token,

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::ws::WebSocketUpgrade;
-use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -14,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bellwether::Node;
 use bellwether_access::{Access, AuthenticateError};
-use bellwether_delivery::{Handover, Reason, Refusal, Transport, max_payload_bytes};
+use bellwether_delivery::{Handover, Reason, Refusal, Transport, Upgrade, max_payload_bytes};
 use bellwether_text::excerpt;
 
 use crate::messaging::phoenix::long_poll::{self, PollSessions};
@@ -129,14 +127,11 @@ async fn open(
     headers: HeaderMap,
     Extension(handover): Extension<Handover>,
     Extension(peer): Extension<Transport>,
-    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+    upgrade: Result<Upgrade, &'static str>,
 ) -> Result<Response, HttpError> {
     params.check_version()?;
     let upgrade = upgrade.map_err(|err| {
-        let words = format!(
-            "this path accepts only WebSockets of Phoenix channels: {}",
-            err.body_text()
-        );
+        let words = format!("this path accepts only WebSockets of Phoenix channels: {err}");
         Refusal::new(Reason::NotAWebSocket, words)
     })?;
     let token = match bearer(&headers)? {

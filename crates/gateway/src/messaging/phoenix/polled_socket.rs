@@ -1,19 +1,15 @@
 //! A socket for clients that cannot open a WebSocket: its messages travel in requests.
 
-use std::pin::Pin;
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use axum::extract::ws::{CloseCode, Message, Utf8Bytes};
+use bellwether_delivery::{Carrier, Message, ReadError};
 use bellwether_lock::Mutex;
-use futures_core::Stream;
-use futures_sink::Sink;
 use tokio::sync::mpsc;
 
 /// Messages of the client that wait to be handled. When full, its requests wait.
 const INBOX_MESSAGES: usize = 16;
-/// While this many bytes wait for the client, nothing more is accepted for it. One message may exceed the limit.
-const OUTGOING_BYTES: usize = 64 * 1024;
 
 /// The node's end. It has no binary messages for the client.
 #[derive(Debug)]
@@ -33,7 +29,7 @@ pub(crate) struct PollingClient {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ended {
     /// Why, if the node has closed it.
-    pub(crate) code: Option<CloseCode>,
+    pub(crate) code: Option<u16>,
 }
 
 /// Messages that wait for the client's next request.
@@ -42,8 +38,7 @@ struct Outgoing(Mutex<Waiting>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    messages: Vec<Utf8Bytes>,
-    bytes: usize,
+    messages: Vec<String>,
     ended: Option<Ended>,
     /// Waits for a message.
     client: Option<Waker>,
@@ -73,15 +68,14 @@ impl PollingClient {
     /// Records that the client is there.
     pub(crate) fn touch(&self) {
         // If the inbox is full, the messages in it show the same.
-        let _ = self.inbox.try_send(Message::Ping(axum::body::Bytes::new()));
+        let _ = self.inbox.try_send(Message::Pong(Vec::new()));
     }
 
     /// The messages that wait for the client, at least one.
-    pub(crate) fn poll_messages(&self, context: &mut Context<'_>) -> Poll<Result<Vec<Utf8Bytes>, Ended>> {
+    pub(crate) fn poll_messages(&self, context: &mut Context<'_>) -> Poll<Result<Vec<String>, Ended>> {
         let mut waiting = self.outgoing.0.lock();
         match (waiting.messages.is_empty(), waiting.ended) {
             (false, _) => {
-                waiting.bytes = 0;
                 let messages = std::mem::take(&mut waiting.messages);
                 let node = waiting.node.take();
                 drop(waiting);
@@ -106,65 +100,47 @@ impl Outgoing {
         drop(waiting);
         client.into_iter().for_each(Waker::wake);
     }
-
-    /// Ready when fewer than `bytes` wait.
-    fn poll_below(&self, bytes: usize, context: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
-        let mut waiting = self.0.lock();
-        if waiting.bytes < bytes {
-            return Poll::Ready(Ok(()));
-        }
-        waiting.node = Some(context.waker().clone());
-        Poll::Pending
-    }
 }
 
 impl Drop for PolledSocket {
     fn drop(&mut self) {
         self.outgoing.change(|waiting| {
-            waiting.ended.get_or_insert(Ended { code: None });
+            // Its client does not read, and the messages no longer count towards the budget.
+            if waiting.ended.is_none() {
+                (waiting.ended, waiting.messages) = (Some(Ended { code: None }), Vec::new());
+            }
         });
     }
 }
 
-impl Stream for PolledSocket {
-    type Item = Result<Message, axum::Error>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+impl Carrier for PolledSocket {
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>> {
         if self.outgoing.0.lock().ended.is_some() {
-            return Poll::Ready(None);
+            return Poll::Ready(Err(ReadError::Gone));
         }
-        self.inbox.poll_recv(context).map(|message| message.map(Ok))
-    }
-}
-
-impl Sink<Message> for PolledSocket {
-    type Error = axum::Error;
-
-    fn poll_ready(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
-        self.outgoing.poll_below(OUTGOING_BYTES, context)
+        self.inbox
+            .poll_recv(context)
+            .map(|message| message.ok_or(ReadError::Gone))
     }
 
-    fn start_send(self: Pin<&mut Self>, message: Message) -> Result<(), axum::Error> {
+    fn push(&mut self, message: Message) -> usize {
         self.outgoing.change(|waiting| match message {
-            Message::Text(text) => {
-                waiting.bytes += text.len();
-                waiting.messages.push(text);
-            }
+            Message::Text(text) => waiting.messages.push(text),
             Message::Close(close) => {
-                let code = close.map(|close| close.code);
+                let code = close.map(|(code, _)| code);
                 waiting.ended = Some(Ended { code });
             }
             Message::Binary(_) | Message::Ping(_) | Message::Pong(_) => {}
         });
-        Ok(())
+        0
     }
 
-    /// Ready when the client has taken everything.
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
-        self.outgoing.poll_below(1, context)
-    }
-
-    fn poll_close(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<Result<(), axum::Error>> {
-        Poll::Ready(Ok(()))
+    fn poll_flush(&mut self, context: &mut Context<'_>, _: &mut bool) -> Poll<io::Result<()>> {
+        let mut waiting = self.outgoing.0.lock();
+        if waiting.messages.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        waiting.node = Some(context.waker().clone());
+        Poll::Pending
     }
 }

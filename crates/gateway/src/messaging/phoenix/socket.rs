@@ -8,15 +8,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::extract::ws::{Message, close_code};
 use bellwether::Node;
 use bellwether::catalogue::{tree, type_of};
 use bellwether_access::Session;
 use bellwether_delivery::{
-    Carrier, ClientSocket, ClientSubscription, PendingPublishes, ReadySet, Reason, SessionWatch, Subscribed,
-    SubscriptionEvent, SubscriptionFilter,
+    Carrier, ClientSocket, ClientSubscription, Message, PendingPublishes, Publication, ReadError, ReadySet, Reason,
+    Refusal, SessionWatch, Subscribed, SubscriptionEvent, SubscriptionFilter, close_code,
 };
-use bellwether_delivery::{Publication, Refusal};
 use bellwether_mesh::BoxFuture;
 use bytes::Bytes;
 use serde::Serialize;
@@ -182,7 +180,7 @@ impl<C: Carrier> SocketTask<C> {
         }
     }
 
-    fn on_received(&mut self, received: Result<Message, axum::Error>, context: &mut Context<'_>) {
+    fn on_received(&mut self, received: Result<Message, ReadError>, context: &mut Context<'_>) {
         let (bytes, frame) = match &received {
             Ok(Message::Text(text)) => (text.len(), ClientFrame::from_text(text)),
             Ok(Message::Binary(data)) => (data.len(), ClientFrame::from_binary(data)),

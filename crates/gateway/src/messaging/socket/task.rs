@@ -8,16 +8,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::extract::ws::{Message, WebSocket, close_code};
 use bellwether::Delivery;
 use bellwether::work::Job;
 use bellwether_access::{Caller, Session};
 use bellwether_delivery::{
-    ClientSocket, ClientSubscription, ClientWorker, PendingPublishes, ReadySet, Refusal, ResumeToken, SessionWatch,
-    SubscriptionEvent,
+    ClientSocket, ClientSubscription, ClientWorker, Message, PendingPublishes, ReadError, ReadySet, Refusal,
+    ResumeToken, SessionWatch, SubscriptionEvent, WebSocket, close_code,
 };
-use bytes::Bytes;
-use tokio_tungstenite::tungstenite;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::client_frame::RequestId;
@@ -163,7 +160,9 @@ impl SocketTask {
                     let words = "binary frames are not supported; send binary payloads as payload_base64";
                     self.socket.close(close_code::UNSUPPORTED, words);
                 }
-                Err(err) => self.on_read_error(err),
+                Err(err @ ReadError::TooLarge(_)) => self.socket.close(close_code::SIZE, &err.to_string()),
+                Err(err @ ReadError::NotUtf8) => self.socket.close(close_code::INVALID, &err.to_string()),
+                Err(err) => self.socket.close(close_code::PROTOCOL, &err.to_string()),
             }
         }
     }
@@ -276,37 +275,17 @@ impl SocketTask {
             let words = "the client has sent nothing, not even an answer to a ping";
             self.socket.close(close_code::AGAIN, words);
         } else if self.is_pinged && !was_pinged {
-            self.socket.push(Message::Ping(Bytes::new()));
+            self.socket.push(Message::Ping(Vec::new()));
         }
     }
 
     /// Writes a frame, unless it is empty: then it could not be serialized.
     fn push(&mut self, text: String) {
-        self.socket.push((!text.is_empty()).then(|| Message::Text(text.into())));
+        self.socket.push((!text.is_empty()).then_some(Message::Text(text)));
     }
 
     fn push_error(&mut self, request: &RequestId, error: &Refusal) {
         self.push(ServerFrame::Error { request, error }.text());
-    }
-
-    /// Closes the socket because of data that cannot be read, unless the client has disconnected.
-    fn on_read_error(&mut self, err: axum::Error) {
-        use tungstenite::Error;
-        use tungstenite::error::ProtocolError;
-
-        let words = err.to_string();
-        match err.into_inner().downcast_ref::<Error>() {
-            Some(Error::Capacity(_)) => {
-                let limit = self.api.max_line_bytes();
-                let words = format!("a frame has more than {limit} bytes, the maximum");
-                self.socket.close(close_code::SIZE, &words);
-            }
-            Some(Error::Utf8(_)) => self.socket.close(close_code::INVALID, "a text frame is not UTF-8"),
-            Some(Error::Protocol(err)) if *err != ProtocolError::ResetWithoutClosingHandshake => {
-                self.socket.close(close_code::PROTOCOL, &words);
-            }
-            _ => {}
-        }
     }
 }
 

@@ -16,7 +16,7 @@ fn on(channels: &mut Channels, frame: &str) -> Vec<String> {
 
 fn describe(effect: &Effect<'_>) -> String {
     match effect {
-        Effect::Write(Message::Text(text)) => text.to_string(),
+        Effect::Write(Message::Text(text)) => text.clone(),
         Effect::Write(_) => panic!("{effect:?}"),
         Effect::Subscribe { channel, topic, .. } => format!("subscribe {} {}", channel.0, topic.pattern),
         Effect::Unsubscribe(channel) => format!("unsubscribe {}", channel.0),
@@ -26,7 +26,7 @@ fn describe(effect: &Effect<'_>) -> String {
 
 fn sent(frame: Option<Message>) -> String {
     match frame {
-        Some(Message::Text(text)) => text.to_string(),
+        Some(Message::Text(text)) => text.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -77,7 +77,7 @@ fn a_join_is_answered_once_and_its_events_carry_its_ref() {
     let (event, data) = ("made", b"x");
     assert_eq!(
         channels.push(ChannelId(0), &ChannelEvent::Bytes { event, data }),
-        Some(Message::binary(b"\x00\x01\x08\x041events:amadex".to_vec()))
+        Some(Message::Binary(b"\x00\x01\x08\x041events:amadex".to_vec()))
     );
     assert_eq!(channels.push(ChannelId(1), &made()), None);
 }

@@ -68,13 +68,16 @@ fn a_binary_frame_is_parsed_without_copying() {
 fn frames_are_written_in_the_format_of_serializer_v2() {
     let response = Ok(r#"{"id":1}"#);
     let text = r#"["3","7","events:a","phx_reply",{"status":"ok","response":{"id":1}}]"#;
-    assert_eq!(reply(Some("3"), Some("7"), "events:a", response), Message::text(text));
+    assert_eq!(
+        reply(Some("3"), Some("7"), "events:a", response),
+        Message::Text(text.into())
+    );
     let text = r#"["3",null,"events:a","p\"",{}]"#;
     let written = text_frame(Some("3"), None, "events:a", "p\"", "{}");
-    assert_eq!(written, Message::text(text));
+    assert_eq!(written, Message::Text(text.into()));
     let bytes = b"\x00\x01\x08\x043events:amade\x00\xff".to_vec();
     let written = binary_frame(&["3", "events:a", "made"], b"\x00\xff");
-    assert_eq!(written, Some(Message::binary(bytes)));
+    assert_eq!(written, Some(Message::Binary(bytes)));
     assert_eq!(binary_frame(&["", &"x".repeat(256), "e"], b""), None);
 }
 
