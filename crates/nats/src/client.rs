@@ -200,8 +200,8 @@ impl Client {
 
     /// The session of a client that needs [ticks](Self::on_tick) only for its pings, and when access or the listener has changed.
     pub(crate) fn idle_session(&self) -> Option<&Arc<Session>> {
-        let waits =
-            self.hold.is_some() || self.jetstream.is_some() || !self.confirmations.is_empty() || self.is_leaving;
+        let has_calls = self.jetstream.as_ref().is_some_and(|jetstream| jetstream.has_calls());
+        let waits = self.hold.is_some() || has_calls || !self.confirmations.is_empty() || self.is_leaving;
         self.session
             .as_ref()
             .filter(|_| !waits && self.output.is_empty() && !self.has_written)

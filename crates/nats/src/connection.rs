@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
-use bellwether_delivery::{Charge, Room, SessionWatch};
+use bellwether_delivery::{Changes, Charge, Room, SessionWatch, UnfinishedInput};
 use bellwether_message::BatchBuilder;
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -17,18 +17,21 @@ use tokio::time::{Interval, MissedTickBehavior, Sleep, interval, sleep, timeout}
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::client::Client;
+use crate::server_context::Urls;
 
 /// How often a client's timeouts, permissions and pings are checked, unless it is idle.
 const TICK: Duration = Duration::from_millis(500);
 /// Buffer space for one read; a larger message gets as much as it needs.
 const READ_BYTES: usize = 64 * 1024;
+/// The same after each event. It grows fourfold whenever a read fills it, which those of most subscribers never do.
+const QUIET_READ_BYTES: usize = 1024;
 /// An empty input buffer with more capacity than this is replaced, so that one large message does not keep its memory.
 const MAX_KEPT_BYTES: usize = 4 * READ_BYTES;
 /// Time limit for sending the remaining output when the connection is closed.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Notified when the addresses of other nodes have changed.
-pub(crate) type UrlsWatch = tokio::sync::watch::Receiver<crate::server_context::Urls>;
+pub(crate) type UrlsWatch = tokio::sync::watch::Receiver<Urls>;
 
 /// Serves a client until either side ends the connection. When `stop` is cancelled, the client is notified, and
 /// disconnected `disconnect_after` later.
@@ -42,7 +45,9 @@ pub(crate) async fn serve(
     let mut connection = Connection {
         client,
         socket,
-        input: BytesMut::with_capacity(READ_BYTES),
+        input: BytesMut::new(),
+        read_bytes: QUIET_READ_BYTES,
+        unfinished: UnfinishedInput::current(),
         has_more_input: false,
         is_flushed: true,
         is_blocked: false,
@@ -71,6 +76,8 @@ struct Connection<S> {
     client: Client,
     socket: S,
     input: BytesMut,
+    read_bytes: usize,
+    unfinished: UnfinishedInput,
     /// Whether the last read has filled the buffer.
     has_more_input: bool,
     is_flushed: bool,
@@ -86,7 +93,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// connection, or with an error when it is lost.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.client.turn.poll_next(context));
-        self.events.poll(&mut self.client, context);
+        if self.events.poll(&mut self.client, context) && self.input.is_empty() {
+            (self.input, self.read_bytes, self.has_more_input) = (BytesMut::new(), QUIET_READ_BYTES, false);
+        }
         loop {
             let has_read = match self.poll_read(context) {
                 Ok(has_read) => has_read,
@@ -99,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let has_appended = self.client.poll_appends(context);
             let has_room = self.room.poll(context).is_ready();
             let has_taken = has_room && self.takes_deliveries() && self.client.pump();
-            let has_answered = self.client.poll_pings(context) | self.client.pump_jetstream();
+            let has_answered = self.client.poll_pings(context) | (has_room && self.client.pump_jetstream());
             let has_written = self.poll_write(context)?;
             if self.client.is_closing() {
                 return Poll::Ready(Ok(()));
@@ -122,22 +131,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Carries out the client's operations, and reads more input after the last one. Returns whether there was any.
     fn poll_read(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let before = self.input.len();
-        if self.client.poll_input(context, &mut self.input).is_pending() {
+        let Poll::Ready(needed) = self.client.poll_input(context, &mut self.input) else {
+            self.unfinished.set(0);
+            return Ok(self.input.len() < before);
+        };
+        if !self.unfinished.set(self.input.len()) {
             return Ok(self.input.len() < before);
         }
         if self.input.is_empty() {
             // Back to the beginning of the buffer, so that small requests use the same memory again and again.
-            let is_reclaimed = self.input.try_reclaim(READ_BYTES);
+            let is_reclaimed = self.input.try_reclaim(self.read_bytes);
             if is_reclaimed && self.input.capacity() > MAX_KEPT_BYTES {
                 self.input = BytesMut::with_capacity(READ_BYTES);
             }
         }
-        let wanted = if self.has_more_input {
+        let wanted = if !self.has_more_input {
+            self.read_bytes
+        } else if self.read_bytes < READ_BYTES {
+            self.read_bytes *= 4;
+            self.read_bytes
+        } else {
             // The client sends faster than it is read. Space for 32 KiB in each lane lets large messages be signed side by side.
             READ_BYTES * (BatchBuilder::lanes() / 2).max(3)
-        } else {
-            READ_BYTES
         };
+        if self.read_bytes == READ_BYTES {
+            self.input.reserve(needed.saturating_sub(self.input.len()));
+        }
         if self.input.capacity() - self.input.len() < wanted / 2 {
             self.input.reserve(wanted);
         }
@@ -195,7 +214,7 @@ struct Events {
     ticks: Interval,
     /// Set while the client is idle, and its next tick is put off until its next ping.
     idle: Option<SessionWatch>,
-    urls: Pin<Box<dyn Future<Output = UrlsWatch> + Send>>,
+    urls: Changes<Urls>,
     /// `None` once it was cancelled.
     stop: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
     disconnect_after: Duration,
@@ -224,7 +243,7 @@ impl Events {
         Self {
             ticks,
             idle: None,
-            urls: Box::pin(changed(urls)),
+            urls: Changes::new(urls),
             stop: Some(Box::pin(stop.cancelled_owned())),
             disconnect_after,
             disconnect: None,
@@ -232,7 +251,8 @@ impl Events {
         }
     }
 
-    fn poll(&mut self, client: &mut Client, context: &Context<'_>) {
+    /// Returns whether there may have been an event.
+    fn poll(&mut self, client: &mut Client, context: &Context<'_>) -> bool {
         let waker = match &self.waker {
             Some(known) if known.task.will_wake(context.waker()) => known,
             _ => self.waker.insert(Arc::new(EventWaker {
@@ -240,10 +260,12 @@ impl Events {
                 task: context.waker().clone(),
             })),
         };
-        if waker.is_woken.swap(false, Ordering::AcqRel) {
+        let is_woken = waker.is_woken.swap(false, Ordering::AcqRel);
+        if is_woken {
             let waker = Waker::from(waker.clone());
             self.poll_all(client, &mut Context::from_waker(&waker));
         }
+        is_woken
     }
 
     /// Lets the ticks go on if the client is no longer idle, or has another session.
@@ -266,8 +288,7 @@ impl Events {
                 self.ticks.reset_after(client.until_ping().max(TICK));
             }
         }
-        while let Poll::Ready(urls) = self.urls.as_mut().poll(context) {
-            self.urls = Box::pin(changed(urls));
+        if self.urls.has_changed(context) {
             client.on_info_changed();
         }
         if let Some(stop) = &mut self.stop
@@ -283,14 +304,6 @@ impl Events {
             self.disconnect = None;
             client.leave();
         }
-    }
-}
-
-/// Waits until the addresses have changed; forever once the listener has stopped.
-async fn changed(mut urls: UrlsWatch) -> UrlsWatch {
-    match urls.changed().await {
-        Ok(()) => urls,
-        Err(_) => std::future::pending().await,
     }
 }
 

@@ -57,14 +57,14 @@ impl Client {
         self.own_pings.on_input(self.input_at);
     }
 
-    /// Carries out the operations in `input`. Ready when the last one is incomplete, and more input is needed; pending
+    /// Carries out the operations in `input`. Ready with the length of the last one when that is incomplete; pending
     /// while the client has to wait, or when its turn is over.
-    pub(crate) fn poll_input(&mut self, context: &mut Context<'_>, input: &mut BytesMut) -> Poll<()> {
+    pub(crate) fn poll_input(&mut self, context: &mut Context<'_>, input: &mut BytesMut) -> Poll<usize> {
         let mut used = 0;
         let needed = self.poll_operations(context, input, &mut used);
         self.pass_on_done();
         input.advance(used);
-        needed.map(|needed| input.reserve(needed.saturating_sub(input.len())))
+        needed
     }
 
     /// Carries out the operations, and adds their lengths to `at`. Returns the length of the incomplete one at the end.

@@ -2,16 +2,21 @@
 //!
 //! A message is read, waits as a frame, and is written. Each of the first two steps has a budget in bytes, and waits for
 //! room in the next step. So a client that reads nothing holds at most `queued_bytes`, however much it has asked for.
+//! Pages and frames also count towards the node's budget for clients. While that is used up, messages go one by one.
 
 use std::sync::Arc;
 
+use bellwether::Holding;
 use bellwether::streams::Page;
+use bellwether_delivery::read_ahead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::jetstream::frames::Frame;
 
 /// Frames on the way to the connection. When full, their senders wait.
 const MAX_FRAMES: usize = 256;
+/// Frames up to this size do not count towards the budget for clients.
+const FREE_FRAME_BYTES: usize = 512;
 /// Frames up to this size are only bounded by their number.
 const SMALL_FRAME_BYTES: usize = 16 * 1024;
 /// Size of the larger frames together. One frame may exceed it.
@@ -30,7 +35,7 @@ pub(crate) type Reserved = Option<OwnedSemaphorePermit>;
 /// The end of the tasks. Clones share the budgets.
 #[derive(Clone)]
 pub(crate) struct Outbox {
-    frames: mpsc::Sender<(Frame, Reserved)>,
+    frames: mpsc::Sender<(Frame, Reserved, Option<Holding>)>,
     large_frames: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     /// Size of the budget for reads.
@@ -40,11 +45,12 @@ pub(crate) struct Outbox {
 }
 
 /// The end of the connection.
-pub(crate) struct Frames(mpsc::Receiver<(Frame, Reserved)>);
+pub(crate) struct Frames(mpsc::Receiver<(Frame, Reserved, Option<Holding>)>);
 
 /// Room for one read of a stream.
 pub(crate) struct Room {
     reserved: Reserved,
+    holding: Option<Holding>,
     /// Otherwise it is for one message.
     pub(crate) is_for_page: bool,
 }
@@ -85,7 +91,12 @@ impl Outbox {
             ..=SMALL_FRAME_BYTES => None,
             bytes => reserve(&self.large_frames, bytes.min(LARGE_FRAMES_BYTES)).await,
         };
-        self.frames.send((make(), reserved)).await.is_ok()
+        let holding = (bytes > FREE_FRAME_BYTES).then(|| read_ahead(bytes)).flatten();
+        if holding.as_ref().is_some_and(Holding::is_full) {
+            // Until the connection has taken all other frames.
+            drop(self.frames.reserve_many(MAX_FRAMES).await);
+        }
+        self.frames.send((make(), reserved, holding)).await.is_ok()
     }
 
     /// Waits for room for one message, or for a request whose parsed JSON takes `request_bytes`.
@@ -93,6 +104,7 @@ impl Outbox {
         let bytes = self.message_bytes.max(request_bytes).min(self.reads_bytes / 2);
         Room {
             reserved: reserve(&self.reads, bytes).await,
+            holding: read_ahead(0),
             is_for_page: false,
         }
     }
@@ -102,9 +114,12 @@ impl Outbox {
     pub(crate) fn room_for_page(&self) -> Option<Room> {
         let bytes = PAGE_BYTES + self.message_bytes;
         let is_free = self.reads.available_permits() >= bytes + self.reads_bytes / 2;
+        let holding = read_ahead(bytes);
+        let is_free = is_free && !holding.as_ref().is_some_and(Holding::is_full);
         let bytes = u32::try_from(bytes).ok().filter(|_| is_free)?;
         Some(Room {
             reserved: Some(self.reads.clone().try_acquire_many_owned(bytes).ok()?),
+            holding,
             is_for_page: true,
         })
     }
@@ -116,7 +131,7 @@ impl Frames {
     }
 
     pub(crate) fn next(&mut self) -> Option<Frame> {
-        self.0.try_recv().ok().map(|(frame, _)| frame)
+        self.0.try_recv().ok().map(|(frame, ..)| frame)
     }
 }
 
@@ -127,6 +142,7 @@ impl Room {
         let needed: usize = messages
             .map(|message| message.envelope.payload().len() + USUAL_HEAD_BYTES)
             .sum();
+        self.holding.iter_mut().for_each(|holding| holding.set(needed));
         if let Some(reserved) = &mut self.reserved {
             drop(reserved.split(reserved.num_permits().saturating_sub(needed)));
         }
