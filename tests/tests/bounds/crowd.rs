@@ -1,22 +1,24 @@
 //! A thousand clients stall, by each protocol and at each route that reads. Together they stay within the budget for clients.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::{Draft, Instance, Topic};
 use bellwether_gateway::openapi_document;
-use bellwether_tests::Client;
 use bellwether_tests::deadline::patiently;
 use bellwether_tests::environment::raise_file_limit;
 use bellwether_tests::operations::routes_without;
+use bellwether_tests::{Client, Lab};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::net::TcpSocket;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::clients::Http;
 use crate::server::{Server, owner};
-use crate::{MIB, peak_of, settled};
+use crate::{MIB, nowhere, peak_of, settled};
 
 const CLIENTS: usize = 1_000;
 const BUDGET: usize = 32 * MIB;
@@ -43,6 +45,7 @@ async fn server() -> Server {
 async fn stall(address: SocketAddr, text: &str) -> Http {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(2_048).unwrap();
+    socket.set_send_buffer_size(2_048).unwrap();
     SockRef::from(&socket).set_tcp_mss(536).unwrap();
     let mut client = Http(BufReader::with_capacity(256, socket.connect(address).await.unwrap()));
     client.send(text.as_bytes()).await;
@@ -121,6 +124,17 @@ async fn subscriber(server: &Server, protocol: &str, user: usize) -> Http {
             let options = format!(r#"{{"verbose":false,"auth_token":"{}"}}"#, owner());
             return stall(server.nats, &format!("CONNECT {options}\r\nSUB user.{user} 1\r\n")).await;
         }
+        "long polling" => {
+            let mut client = Client::connect(server.http).await.with_token(&owner());
+            let opened = client.get("/socket/longpoll?vsn=2.0.0").await.json();
+            let request = format!(
+                "POST /socket/longpoll?vsn=2.0.0&token={}",
+                opened["token"].as_str().unwrap()
+            );
+            let join = format!(r#"["1","1","events:user:{user}","phx_join",{{}}]"#);
+            let head = head(server, &request, &format!("content-length: {}\r\n", join.len()));
+            return stall(server.http, &(head + &join)).await;
+        }
         "WebSocket" => (
             "/v1/socket",
             format!(r#"{{"op":"subscribe","id":"s","patterns":["events/user:{user}"]}}"#),
@@ -138,7 +152,7 @@ async fn subscriber(server: &Server, protocol: &str, user: usize) -> Http {
 
 #[tokio::test]
 async fn subscribers_that_stall_stay_within_the_budget_and_a_reader_gets_everything() {
-    for protocol in ["HTTP", "WebSocket", "Phoenix", "NATS"] {
+    for protocol in ["HTTP", "WebSocket", "Phoenix", "long polling", "NATS"] {
         let server = server().await;
         let reader = Client::connect(server.http).await.with_token(&owner());
         let mut reader = reader.subscribe(&["events/awake"]).await;
@@ -219,5 +233,128 @@ async fn buffers_with_the_same_sparse_messages_do_not_all_copy_them_at_once() {
         }
     })
     .await;
+    assert!(peak <= BOUND, "{} MiB", peak / MIB);
+}
+
+#[tokio::test]
+async fn readers_get_all_of_a_burst_that_sleepers_lose() {
+    const MESSAGES: usize = 3_000;
+    let (server, mut crowd, mut readers) = (server().await, Vec::new(), JoinSet::new());
+    for user in 0..CLIENTS {
+        let patterns = [&format!("events/user:{user}"), "events/ticker"];
+        if user % 400 == 0 {
+            let reader = Client::connect(server.http).await.with_token(&owner());
+            let mut reader = reader.subscribe(&patterns).await;
+            readers.spawn(async move {
+                for _ in 0..MESSAGES {
+                    reader.message().await;
+                }
+            });
+        } else {
+            let request = format!("GET /v1/subscribe?pattern={}", patterns.join("&pattern="));
+            let mut phone = stall(server.http, &head(&server, &request, "")).await;
+            assert_eq!(phone.status().await, 200);
+            crowd.push(phone);
+        }
+    }
+    let draft = Draft::new(Topic::new("ticker").unwrap(), "e").text("x");
+    for _ in 0..MESSAGES {
+        let published = server
+            .node
+            .publish_waiting(Instance::Events, &draft, Duration::from_secs(60));
+        published.await.unwrap();
+    }
+    readers.join_all().await;
+    let memory = server.node.client_memory();
+    assert!(memory.lost.value() + memory.closed.value() > 0);
+}
+
+#[tokio::test]
+async fn messages_that_are_never_finished_stay_within_the_budget() {
+    let frame = [&[0x81, 0xff][..], &1_000_000_u64.to_be_bytes(), &[0; 4]].concat();
+    let cases = [("WebSocket", frame), ("NATS", b"PUB large 1000000\r\n".to_vec())];
+    for (protocol, head) in cases {
+        let (server, mut crowd) = (server().await, JoinSet::new());
+        let beginning: Arc<[u8]> = [head, vec![b' '; LARGE_BYTES]].concat().into();
+        let (peak, ()) = peak_of(async {
+            for user in 0..CLIENTS {
+                let (mut client, beginning) = (subscriber(&server, protocol, user).await, beginning.clone());
+                crowd.spawn(async move {
+                    client.send(&beginning).await;
+                    client
+                });
+            }
+            let memory = server.node.client_memory();
+            patiently("some have to make room", async || memory.closed.value() > 0).await;
+            settled().await;
+        })
+        .await;
+        println!("{protocol}: {} MiB", peak / MIB);
+        assert!(peak <= BOUND, "{protocol}: {} MiB", peak / MIB);
+    }
+}
+
+#[tokio::test]
+async fn readers_of_jetstream_that_stall_stay_within_the_budget() {
+    let server = server().await;
+    let stream = r#"STREAM.CREATE.JS {"name":"JS","subjects":["js.*"],"allow_direct":true}"#;
+    let message = |nth| format!("js.{nth} {}", "x".repeat(LARGE_BYTES / 10));
+    server
+        .prepare([stream.to_owned()].into_iter().chain((0..100).map(message)))
+        .await;
+    let requests = [
+        ("DIRECT.GET.JS", r#"{"seq":1,"batch":100}"#),
+        (
+            "CONSUMER.CREATE.JS",
+            r#"{"config":{"ack_policy":"none","deliver_subject":"to.USER"}}"#,
+        ),
+    ];
+    for (subject, body) in requests {
+        let (peak, _crowd) = peak_of(async {
+            let mut crowd = Vec::new();
+            for user in 0..CLIENTS {
+                let (mut client, body) = (
+                    subscriber(&server, "NATS", user).await,
+                    body.replace("USER", &user.to_string()),
+                );
+                let request = format!(
+                    "SUB to.{user} 2\r\nPUB $JS.API.{subject} to.{user} {}\r\n{body}\r\n",
+                    body.len()
+                );
+                client.send(request.as_bytes()).await;
+                crowd.push(client);
+            }
+            settled().await;
+            crowd
+        })
+        .await;
+        println!("{subject}: {} MiB", peak / MIB);
+        assert!((BUDGET / 2..=BOUND).contains(&peak), "{subject}: {} MiB", peak / MIB);
+    }
+}
+
+#[tokio::test]
+async fn replays_of_another_node_that_stall_stay_within_the_budget() {
+    let lab = Lab::default();
+    let [node, source] = lab.two_embedded().await;
+    let endpoints = nowhere::endpoints(&node);
+    let server = Server::serve(lab, node, endpoints);
+    server.node.client_memory().set_limit(BUDGET);
+    let draft = Draft::new(Topic::new("large").unwrap(), "e").text("x".repeat(LARGE_BYTES / 10));
+    (0..200).for_each(|_| drop(source.publish(Instance::Events, &draft).unwrap()));
+    let text = head(&server, "GET /v1/subscribe?pattern=events/large&from=earliest", "");
+    let (peak, _crowd) = peak_of(async {
+        let mut crowd = Vec::new();
+        // Replays take turns at a link, so more would only take longer. Each could read 10 MB.
+        for _ in 0..CLIENTS / 10 {
+            crowd.push(stall(server.http, &text).await);
+        }
+        let memory = server.node.client_memory();
+        patiently("some have to make room", async || memory.closed.value() > 0).await;
+        settled().await;
+        crowd
+    })
+    .await;
+    println!("{} MiB", peak / MIB);
     assert!(peak <= BOUND, "{} MiB", peak / MIB);
 }
