@@ -12,8 +12,8 @@ pub enum Confirm {
     /// The node that the message is published through.
     #[default]
     Local,
-    /// Every peer that wants the message and whose link is up. Without such a peer, the node that the message is
-    /// published through.
+    /// Every member of the zone that wants the message. One that is down or unreachable counts if it wanted the topic, or if that
+    /// is unknown. A node that has not joined its mesh confirms nothing.
     All,
     /// This many of the peers that want the message.
     Peers(usize),

@@ -6,6 +6,8 @@
 mod advice;
 #[path = "fleet/carriers.rs"]
 mod carriers;
+#[path = "fleet/confirming.rs"]
+mod confirming;
 #[path = "fleet/crowd.rs"]
 mod crowd;
 #[path = "fleet/history.rs"]

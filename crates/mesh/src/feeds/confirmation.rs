@@ -1,10 +1,13 @@
 //! Confirmations: waits until chosen peers have received a message.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bellwether_message::{Instance, NodeId, Source};
+use bellwether_message::{Instance, NodeId, Source, SubscriptionScope};
+use bellwether_protocol::member::living;
+use bellwether_protocol::replay::plan::Fate;
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::mesh::Mesh;
 use crate::shared::Shared;
@@ -37,6 +40,47 @@ impl Mesh {
             .collect();
         peers.sort_unstable_by(|a, b| a.node.cmp(&b.node));
         peers
+    }
+
+    /// The members of this zone that may have a subscriber for a topic, sorted by node id: those that want it, that wanted it when
+    /// their link was lost, or whose interest is unknown. Members that have stopped cleanly or are forgotten have none.
+    pub fn possible_receivers(&self, instance: Instance, topic: &str) -> Vec<Source> {
+        let (zone, links) = (self.in_scope(SubscriptionScope::Zone), &self.shared.links);
+        let absent = zone.absentees([]).into_iter().filter(|it| it.fate == Fate::Unreached);
+        let linked = links.sessions().into_iter().map(|session| session.peer.clone());
+        let mut epochs = BTreeMap::from_iter(living(zone.members()));
+        epochs.extend((absent.map(|it| it.source).chain(linked)).map(|source| (source.node, source.epoch)));
+        epochs.remove(&self.shared.own.node);
+        let all = epochs.into_iter().map(|(node, epoch)| Source { node, epoch });
+        Vec::from_iter(all.filter(|peer| links.wants(peer, instance, topic) != Some(false)))
+    }
+
+    /// Like [`await_outcomes`](Self::await_outcomes) for all [possible receivers](Self::possible_receivers), but does not wait
+    /// for those that are down. A node that is in the middle of its join first waits for that.
+    pub async fn await_all(
+        &self,
+        instance: Instance,
+        topic: &str,
+        seq: u64,
+        deadline: Instant,
+    ) -> Vec<(NodeId, Outcome)> {
+        if !self.has_joined() && !self.shared.links.sessions().is_empty() {
+            let _ = timeout_at(deadline, self.joined()).await;
+        }
+        let is_unreached = |peer: &Source| {
+            self.shared.links.to_node(&peer.node).is_none() && self.possible_receivers(instance, topic).contains(peer)
+        };
+        let outcome = |peer: &Source| match current_outcome(&self.shared, instance, seq, peer) {
+            Some(Outcome::Confirmed) => Some(Outcome::Confirmed),
+            _ if self.is_away(&peer.node) => Some(Outcome::TimedOut),
+            // Its epoch counts as over after a long absence, but it may only be cut off.
+            Some(Outcome::Lost) if is_unreached(peer) => Some(Outcome::TimedOut),
+            None if self.shared.links.wants(peer, instance, topic) == Some(false) => Some(Outcome::Confirmed),
+            other => other,
+        };
+        let peers = self.possible_receivers(instance, topic);
+        let outcomes = self.await_confirmations(peers, usize::MAX, deadline, outcome).await;
+        Vec::from_iter(outcomes.into_iter().map(|(peer, outcome)| (peer.node, outcome)))
     }
 
     /// Waits until `required` of the peers have received the message `seq` of this node's feed, or no more of them

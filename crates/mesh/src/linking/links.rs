@@ -2,14 +2,15 @@
 
 mod link;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bellwether_broker::matcher::Matcher;
 use bellwether_lock::Mutex;
-use bellwether_message::{NodeId, Source};
+use bellwether_message::{Epoch, Instance, NodeId, Pattern, Source};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::link_problem::DialFailure;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -41,7 +42,12 @@ pub(crate) struct Links {
     attempts: AtomicU64,
     /// Notified of each acknowledgement.
     pub(crate) acknowledgements: watch::Sender<()>,
+    /// What members wanted when their links were lost, until they are back or gone for good.
+    last_interest: Mutex<BTreeMap<NodeId, (Epoch, Interest)>>,
 }
+
+/// The patterns of a peer, by instance.
+type Interest = [Matcher<(Pattern, u64)>; Instance::COUNT];
 
 #[derive(Debug, Default)]
 struct Table {
@@ -250,6 +256,33 @@ impl Links {
     /// The link to a node, if one is up.
     pub(crate) fn to_node(&self, node: &NodeId) -> Option<Arc<Session>> {
         self.table.lock().link_to(node)?.lock().session.upgrade()
+    }
+
+    /// Whether a peer wants a topic, or wanted it when its link was lost. `None` if that is unknown.
+    pub(crate) fn wants(&self, peer: &Source, instance: Instance, topic: &str) -> Option<bool> {
+        if let Some(session) = self.to_node(&peer.node) {
+            let is_known = session.peer == *peer && session.is_interest_known();
+            return is_known.then(|| session.wants_topic(instance, topic));
+        }
+        let all = self.last_interest.lock();
+        let (_, interest) = all.get(&peer.node).filter(|(epoch, _)| *epoch == peer.epoch)?;
+        Some(interest.get(instance.index())?.matches(topic))
+    }
+
+    /// Keeps the interest of a peer whose link is closed.
+    pub(crate) fn keep_interest(&self, session: &Session) {
+        let take = |instance| session.feed(instance).map(|feed| feed.lock().take_matcher());
+        let interest = Instance::ALL.map(|instance| take(instance).unwrap_or_default());
+        let (mut all, Source { node, epoch }) = (self.last_interest.lock(), session.peer.clone());
+        match session.is_interest_known() {
+            true => all.insert(node, (epoch, interest)),
+            false => all.remove(&node),
+        };
+    }
+
+    /// Forgets the interest of the nodes for which this does not hold.
+    pub(crate) fn retain_interest(&self, is_unlinked: impl Fn(&NodeId) -> bool) {
+        self.last_interest.lock().retain(|node, _| is_unlinked(node));
     }
 
     /// Round-trip time to a node; zero if no link to it is up.

@@ -207,6 +207,7 @@ impl Drop for DownGuard<'_> {
         let peer = &self.session.peer;
         let other = self.shared.links.to_node(&peer.node);
         if other.is_none_or(|other| other.peer != *peer) {
+            self.shared.links.keep_interest(self.session);
             self.shared
                 .update(|roster, now| roster.on_unlinked(Direction::Out, peer, now));
         }

@@ -66,7 +66,11 @@ impl Mesh {
         let mut before = None;
         loop {
             members.mark_unchanged();
-            let now = Some((self.is_cut_off(), self.unreached(&self.members())));
+            let listed = self.members();
+            let unreached = self.unreached(&listed);
+            let lacks_link = |node: &NodeId| listed.iter().any(|member| member.node == *node && !member.outbound);
+            (self.shared.links).retain_interest(|node| unreached.contains(node) || lacks_link(node));
+            let now = Some((self.is_cut_off(), unreached));
             if std::mem::replace(&mut before, now) != before {
                 self.shared.reach_changed.send_replace(());
             }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use bellwether_broker::matcher::Matcher;
 use bellwether_message::Pattern;
 use bellwether_message::planted::{Planted, is_planted};
 
@@ -26,6 +27,11 @@ impl OutgoingFeed {
         self.matcher
             .for_each_match(topic, |(pattern, _)| is_found = is_found || is_meant(pattern));
         is_found
+    }
+
+    /// Takes the patterns for [`wants_topic`](Self::wants_topic) out of a feed whose link is closed.
+    pub fn take_matcher(&mut self) -> Matcher<(Pattern, u64)> {
+        std::mem::take(&mut self.matcher)
     }
 
     /// Whether the peer wants any pattern.

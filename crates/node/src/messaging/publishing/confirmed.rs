@@ -78,16 +78,16 @@ impl Node {
         let mesh = self.mesh();
         // In an instance with copies, the nodes that keep them confirm; otherwise the peers that want the message.
         let holders = mesh.and_then(|mesh| mesh.copy_holders(instance));
-        let peers = match (mesh, &holders) {
-            (Some(mesh), None) => mesh.interested_peers(instance, canonical_topic(instance, &draft.topic).as_str()),
+        let topic = canonical_topic(instance, &draft.topic);
+        let peers = match (mesh, &holders, confirm) {
+            (Some(mesh), None, Confirm::Peers(_)) => mesh.interested_peers(instance, topic.as_str()),
             _ => Vec::new(),
         };
         let available = holders.as_ref().map_or(peers.len(), Vec::len);
-        let required = match confirm {
-            Confirm::None | Confirm::Local => 0,
+        let mut required = match confirm {
             Confirm::All if holders.is_some() => self.broker().settings(instance).copies,
-            Confirm::All => available,
             Confirm::Peers(count) => count,
+            Confirm::None | Confirm::Local | Confirm::All => 0,
         };
         if required > available && self.published_before(instance, draft, attempt)?.is_none() {
             return Err(match holders {
@@ -106,6 +106,17 @@ impl Node {
             self.stored(&id).await?;
         }
         let outcomes = match (mesh, holders) {
+            (Some(mesh), None) if confirm == Confirm::All => {
+                let outcomes = if id.epoch == self.epoch() {
+                    mesh.await_all(instance, topic.as_str(), id.seq, deadline).await
+                } else {
+                    let peers = mesh.possible_receivers(instance, topic.as_str()).into_iter();
+                    peers.map(|peer| (peer.node, Outcome::Lost)).collect()
+                };
+                // Until the join, there may be a member that this node does not know.
+                required = outcomes.len() + usize::from(!mesh.has_joined());
+                outcomes
+            }
             _ if required == 0 => Vec::new(),
             (Some(mesh), Some(holders)) if id.epoch == self.epoch() => {
                 mesh.await_copies(instance, id.seq, holders, required, deadline).await
