@@ -17,6 +17,8 @@ use crate::rng::{Fingerprint, Rng};
 const COPIED_WITHIN: Duration = Duration::from_secs(5);
 /// Time after which a message is published again that was not copied or was refused.
 const PUBLISH_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The nodes that would have to confirm a message are recorded after one of this many bursts.
+const RECEIVERS_EVERY: u64 = 8;
 
 /// Publishes on one node and records each publish in the history. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -127,10 +129,20 @@ impl Publisher {
         self.record.node_event(&self.node_epoch, Kind::Stored { instance, seq });
     }
 
+    /// Records the nodes that would have to confirm a message. Asking them would change the traffic of every seed.
+    fn record_receivers(&self, instance: Instance, topic: &str) {
+        if let Some(mesh) = (self.node.mesh()).filter(|mesh| mesh.has_joined() && mesh.zone().is_none()) {
+            let peers = mesh.possible_receivers(instance, topic).into_iter();
+            let (topic, peers) = (topic.into(), peers.map(|peer| peer.node.as_str().into()).collect());
+            self.record
+                .node_event(&self.node_epoch, Kind::WouldConfirm { instance, topic, peers });
+        }
+    }
+
     /// Publishes as planned, until the node refuses or the load ends. If other nodes keep copies of the messages on
     /// disk, only copied ones count as stored.
     pub async fn run(self, plan: PublisherPlan, has_copies: bool, mut rng: Rng, mut load: watch::Receiver<bool>) {
-        loop {
+        for burst in 0.. {
             tokio::select! {
                 biased;
                 ended = load.wait_for(|goes_on| !goes_on) => {
@@ -148,6 +160,9 @@ impl Publisher {
                     Err(PublishError::Storage(_)) => break,
                     Err(_) => return,
                 }
+            }
+            if burst % RECEIVERS_EVERY == 0 && last.is_some() {
+                (plan.topics.iter()).for_each(|topic| self.record_receivers(plan.instance, topic));
             }
             match last.filter(|_| self.node.is_on_disk(plan.instance)) {
                 Some(_) if has_copies => {

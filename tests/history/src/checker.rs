@@ -32,6 +32,7 @@ impl Checker {
         let mut history = history::read(events, &self.rules, &mut report, &mut findings);
         checks::check_exits(&history, &mut findings);
         checks::check_downs(&history, &self.rules, &mut report, &mut findings);
+        checks::check_confirmations(&mut history, &mut findings);
         checks::check_jobs(&mut history, &mut report, &mut findings);
         checks::check_deliveries(&mut history, &self.rules, &mut report, &mut findings);
         findings.into_result(report)

@@ -1,5 +1,6 @@
 //! The checks of a history, one invariant or aspect per file.
 
+mod confirmations;
 mod coverage;
 mod deliveries;
 mod downs;
@@ -16,6 +17,7 @@ mod tail;
 mod track;
 mod views;
 
+pub(crate) use self::confirmations::check_confirmations;
 pub(crate) use self::deliveries::check_deliveries;
 pub(crate) use self::downs::check_downs;
 pub(crate) use self::exits::check_exits;

@@ -44,5 +44,7 @@ named! {
         I19 = "I19",
         /// A resume reports no gap for a time in which the subscriber was connected and nothing matched.
         I20 = "I20",
+        /// A confirmation by all needs each node with a matching subscription that was live on the publisher's node.
+        I21 = "I21",
     }
 }

@@ -43,6 +43,13 @@ pub enum Kind {
     /// All messages that the node has published in the instance up to this seq count as stored: they survive a crash. A
     /// node that keeps an instance on disk writes this with the seq 0 when it starts.
     Stored { instance: Instance, seq: u64 },
+    /// A publisher on this topic would now be told that all have its message once the `peers` have confirmed it. Only for a mesh
+    /// without zones.
+    WouldConfirm {
+        instance: Instance,
+        topic: Arc<str>,
+        peers: Vec<Arc<str>>,
+    },
     /// The publish call was certainly refused. No event is written when the outcome is unknown.
     PublishFail { call: u64, error: String },
 

@@ -125,6 +125,8 @@ impl<'e> Reader<'e, '_> {
             Kind::FaultBegin { .. } | Kind::FaultEnd { .. } | Kind::Quiet {} => self.on_driver(now, &event.kind),
             // Jobs are checked once all faults are known.
             Kind::WorkGroup { .. } | Kind::JobBegun { .. } | Kind::JobEnded { .. } | Kind::DeadLetter { .. } => {}
+            // And these once the ends of all subscriptions are known.
+            Kind::WouldConfirm { .. } => {}
             Kind::Size { what, value, bound } => {
                 self.report.sizes += 1;
                 check_size(now, &event.node, what, *value, *bound, self.findings);

@@ -20,6 +20,8 @@ form PLAIN: a delivery without a subscriber
     b/1 got 1 a/1 5 x => b/1 got 1 a/1 5 x; b/1 got 9 a/1 5 x
 form SPLIT: a fault ends that never began
     driver fault cut a b => driver fault cut a b; driver heal cut a
+I21 SPLIT: confirmed without a node that is cut off
+    a/1 would_confirm x b => a/1 would_confirm x
 I2 QUEUE: to two members of a queue group
     c/1 got 2 a/1 2 x => c/1 got 2 a/1 2 x; b/1 got 1 a/1 2 x
 I2 QUEUE: twice to one member of a queue group

@@ -76,6 +76,11 @@ fn kinds(words: &[&str]) -> Option<Vec<Kind>> {
             Some(both)
         }
 
+        ["would_confirm", topic, ref peers @ ..] => one(Kind::WouldConfirm {
+            instance: Instance::Events,
+            topic: topic.into(),
+            peers: names(peers),
+        }),
         ["stored", seq] => one(Kind::Stored {
             instance: Instance::Events,
             seq: number(seq),

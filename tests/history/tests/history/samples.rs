@@ -129,6 +129,8 @@ pub(crate) const SPLIT: &str = "
     wait 2000
     b/1 down a/1
     a/1 down b/1
+    a/1 would_confirm x b
+    a/1 would_confirm z
     wait 300000
     b/1 end 1 a/1 1 unknown
     a/1 publish 3 x
