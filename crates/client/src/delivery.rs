@@ -24,6 +24,7 @@ pub enum Delivery {
     Live(Live),
     /// The number of nodes on which the subscription is live. The first item; again when there are more, when the node is
     /// [cut off](Subscribed::is_cut_off) or no longer is, and after each [`Reconnected`](Self::Reconnected).
+    /// [On request](crate::Subscribe::with_lost_nodes), also when another node is lost.
     Subscribed(Subscribed),
     /// The connection to the node is lost, and is tried again until the node is back. This alone loses no messages.
     Lost(Loss),
@@ -67,6 +68,12 @@ impl Subscribed {
     /// Whether the node has joined its mesh, and every node that is not down has confirmed the subscription.
     pub fn is_complete(&self) -> bool {
         self.joined && self.not_yet.is_empty()
+    }
+
+    /// Whether a later report is news for a program that has not asked to be told of lost nodes.
+    pub(crate) fn is_outdated_by(&self, later: &Self) -> bool {
+        let is_any_back = self.unreached.iter().any(|node| !later.unreached.contains(node));
+        is_any_back || self.is_cut_off != later.is_cut_off || !self.is_complete()
     }
 }
 

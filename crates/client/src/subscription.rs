@@ -20,7 +20,7 @@ use self::position::Position;
 use crate::NodeAddress;
 use crate::beginning::{Beginning, Cursor};
 use crate::client::Client;
-use crate::delivery::{Delivery, Reconnected, is_message};
+use crate::delivery::{Delivery, Reconnected, Subscribed, is_message};
 use crate::error::CallError;
 use crate::event_stream::{EventStream, Loss};
 use crate::lasting_stream::{Change, LastingStream};
@@ -64,6 +64,7 @@ impl Client {
             scope: SubscriptionScope::Mesh,
             parameters: Vec::new(),
             reconnects: true,
+            tells_of_lost_nodes: false,
         }
     }
 }
@@ -79,6 +80,7 @@ pub struct Subscribe {
     scope: SubscriptionScope,
     parameters: Vec<(&'static str, String)>,
     reconnects: bool,
+    tells_of_lost_nodes: bool,
 }
 
 impl Subscribe {
@@ -98,6 +100,12 @@ impl Subscribe {
     /// Sets the nodes whose messages it receives. Default: the whole mesh. An older node refuses any other scope.
     pub fn scope(mut self, scope: SubscriptionScope) -> Self {
         self.scope = scope;
+        self
+    }
+
+    /// Also returns a [`Delivery::Subscribed`] whenever a node or zone is lost, or is back. A cache needs that.
+    pub fn with_lost_nodes(mut self) -> Self {
+        self.tells_of_lost_nodes = true;
         self
     }
 
@@ -131,6 +139,7 @@ impl Subscribe {
             request: self,
             stream: LastingStream::new(stream),
             is_too_slow: false,
+            last_report: None,
         })
     }
 }
@@ -150,6 +159,8 @@ pub struct Subscription {
     stream: LastingStream,
     /// The node has announced that it ends the stream, because this program reads too slowly.
     is_too_slow: bool,
+    /// The report that was returned last on this connection.
+    last_report: Option<Subscribed>,
 }
 
 /// An item of a subscription that is not parsed yet.
@@ -196,12 +207,17 @@ impl Subscription {
     /// wait.
     pub fn received_item(&mut self) -> Option<Item> {
         while let Some(event) = self.stream.received() {
-            if !is_message(&event.data)
-                && let Delivery::Gap(gap) = Delivery::of(&event.data)
-            {
-                self.is_too_slow |= gap.is_disconnection();
+            let mut is_wanted = true;
+            match (!is_message(&event.data)).then(|| Delivery::of(&event.data)) {
+                Some(Delivery::Gap(gap)) => self.is_too_slow |= gap.is_disconnection(),
+                Some(Delivery::Subscribed(report)) if !self.request.tells_of_lost_nodes => {
+                    self.last_report.take_if(|last| last.is_outdated_by(&report));
+                    is_wanted = self.last_report.is_none();
+                    self.last_report.get_or_insert(report);
+                }
+                _ => {}
             }
-            if let Some(json) = self.position.accept(event) {
+            if let Some(json) = self.position.accept(event).filter(|_| is_wanted) {
                 return Some(Item::Json(json));
             }
         }
@@ -249,6 +265,7 @@ impl Subscription {
     }
 
     fn on_lost(&mut self, loss: Loss) -> Result<Item, StreamError> {
+        self.last_report = None;
         let was_too_slow = std::mem::take(&mut self.is_too_slow);
         let loss = match loss {
             Loss::Ended { node } if was_too_slow => Loss::TooSlow { node },

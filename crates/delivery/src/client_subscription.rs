@@ -61,8 +61,8 @@ pub struct Subscribed {
 /// An item of a [`ClientSubscription`].
 #[derive(Debug)]
 pub enum SubscriptionEvent {
-    /// The nodes on which it is live. Comes when it has begun, again when nodes are back or have confirmed it, and
-    /// when this node is cut off.
+    /// The nodes on which it is live. Comes when it has begun, and again when nodes or zones are lost, are back, or
+    /// have confirmed it.
     Live(Subscribed),
     /// The [resume token](ClientSubscription::token) has moved since the listener last took it.
     Heartbeat,

@@ -259,3 +259,37 @@ async fn a_client_resumes_at_a_node_of_each_release_and_back() {
         }
     }
 }
+
+#[tokio::test]
+async fn subscribers_of_a_busy_topic_are_told_of_a_lost_host_and_those_in_rust_on_request() {
+    use bellwether_client::{Client, Delivery, Instance, Pattern};
+    use bellwether_tests::deadline::under_load;
+
+    let lab = Lab::default();
+    let [a, _b, mut c] = lab.three().await;
+    let client = Client::connect(a.url().as_str()).await.unwrap();
+    let request = client.subscribe([(Instance::Events, Pattern::new("t").unwrap())]);
+    let mut plain = request.clone().open().await.unwrap();
+    let mut asking = request.with_lost_nodes().open().await.unwrap();
+    let mut publisher = a.client().await;
+    c.kill().await;
+    let told = async {
+        loop {
+            publisher.publish("events", "t", "busy").await;
+            if let Some(Ok(Delivery::Subscribed(report))) = asking.next().await
+                && !report.unreached.is_empty()
+            {
+                return report.unreached;
+            }
+        }
+    };
+    assert_eq!(under_load("the notice", told).await[0].as_str(), "c");
+    publisher.publish("events", "t", "last").await;
+    loop {
+        match under_load("the last message", plain.next()).await.unwrap().unwrap() {
+            Delivery::Message(message) if message.payload == "last" => break,
+            Delivery::Subscribed(report) => assert!(report.unreached.is_empty(), "{report:?}"),
+            _ => {}
+        }
+    }
+}

@@ -152,6 +152,18 @@ defmodule Bellwether.ResumeTest do
     expect(1..20)
   end
 
+  test "a process that has asked for it is told of a lost node, and of the loss of its own" do
+    {a, b} = two()
+    name = subscribed(a)
+    eventually(fn -> match?(%{joined: true, unreached: []}, Bellwether.PubSub.reach(name)) end)
+    PubSub.unsubscribe(name, "$bellwether")
+    PubSub.subscribe(name, "$bellwether:reach")
+    stop(b, "KILL")
+    assert next() == {:bellwether_reach, %{pubsub: name, joined: true, unreached: ["b"], unreached_zones: []}}
+    stop(a, "KILL")
+    assert {:bellwether_reach, %{joined: false}} = next()
+  end
+
   test "a receiver that crashes continues where it was" do
     node = one()
     name = subscribed(node)

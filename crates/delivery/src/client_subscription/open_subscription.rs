@@ -32,8 +32,8 @@ pub(super) struct OpenSubscription {
     /// Resolves when the subscriptions are live on every node. `None` once that has been reported.
     live: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     reach: Changes,
-    /// Whether a busy subscription is to look at its reach before the next delivery.
-    is_reach_due: bool,
+    /// Deliveries since a busy subscription has looked at its reach.
+    since_reach: usize,
     /// `None` if no resume tokens are needed.
     cursor: Option<Cursor>,
     /// The report that the client has got last.
@@ -91,7 +91,7 @@ impl OpenSubscription {
             scope: filter.scope,
             live: (!subscribed.report.is_complete()).then(|| live_on_all(node, &subscriptions)),
             reach,
-            is_reach_due: false,
+            since_reach: 0,
             subscriptions,
             turn: 0,
             taken_in_turn: 0,
@@ -105,18 +105,23 @@ impl OpenSubscription {
 
     /// See [`ClientSubscription::next_report`](super::ClientSubscription::next_report).
     pub(super) fn next_report(&mut self) -> Subscribed {
-        // The last report stays when the node stops, and so reaches no other.
-        if !self.subscriptions.is_empty() {
-            let last = &self.last_report;
-            let next = Subscribed::now(&self.node, self.scope, &self.subscriptions, last.cut_off);
-            let is_any_back =
-                last.cut_off && !next.cut_off || last.unreached.iter().any(|node| !next.unreached.contains(node));
-            if is_any_back && self.live.is_none() && !next.report.is_complete() {
-                self.live = Some(live_on_all(&self.node, &self.subscriptions));
-            }
-            self.last_report = next;
-        }
+        self.update_report();
         self.last_report.clone()
+    }
+
+    /// Returns whether the reach has changed.
+    fn update_report(&mut self) -> bool {
+        // The last report stays when the node stops, and so reaches no other.
+        if self.subscriptions.is_empty() {
+            return false;
+        }
+        let next = Subscribed::now(&self.node, self.scope, &self.subscriptions, self.last_report.cut_off);
+        let has_changed = !next.has_same_reach(&self.last_report);
+        if has_changed && self.live.is_none() && !next.report.is_complete() {
+            self.live = Some(live_on_all(&self.node, &self.subscriptions));
+        }
+        self.last_report = next;
+        has_changed
     }
 
     /// Tracks the position of the stream from now on, for [resume tokens](Self::token).
@@ -158,8 +163,8 @@ impl OpenSubscription {
             return Poll::Ready(SubscriptionEvent::Live(self.next_report()));
         }
         // Not for each delivery: it takes a lock.
-        if std::mem::take(&mut self.is_reach_due) && self.has_new_reach(context) {
-            return Poll::Ready(SubscriptionEvent::Live(self.next_report()));
+        if self.since_reach >= TURN_DELIVERIES && self.has_new_reach(context) {
+            return Poll::Ready(SubscriptionEvent::Live(self.last_report.clone()));
         }
         let polled = match may_deliver {
             true => self.poll_delivery(context),
@@ -167,7 +172,7 @@ impl OpenSubscription {
         };
         let Poll::Ready(delivery) = polled else {
             if self.has_new_reach(context) {
-                return Poll::Ready(SubscriptionEvent::Live(self.next_report()));
+                return Poll::Ready(SubscriptionEvent::Live(self.last_report.clone()));
             }
             let cursor = self.cursor.as_mut();
             return match cursor.is_some_and(|cursor| cursor.has_moved(&self.subscriptions, &self.node, context)) {
@@ -188,16 +193,17 @@ impl OpenSubscription {
         })
     }
 
-    /// Whether a report is due: this node was cut off, or a node is back. Also gives the resume token the positions in the
+    /// Whether a report is due: a node or zone is lost or back. Also gives the resume token the positions in the
     /// feeds of nodes that are back.
     fn has_new_reach(&mut self, context: &mut Context<'_>) -> bool {
+        self.since_reach = 0;
         if !self.reach.has_changed(context) {
             return false;
         }
         if let Some(cursor) = self.cursor.as_mut().filter(|cursor| cursor.position.has_unplaced()) {
             cursor.place(&self.subscriptions);
         }
-        self.last_report.is_outdated(&self.node, self.scope)
+        self.update_report()
     }
 
     /// The next delivery of any instance. `None` once the node has stopped and everything is delivered, or one
@@ -216,9 +222,8 @@ impl OpenSubscription {
                     }
                     self.is_disconnected |=
                         matches!(&delivery, Delivery::Gap(gap) if gap.cause == GapCause::Disconnected);
-                    self.taken_in_turn += 1;
+                    (self.taken_in_turn, self.since_reach) = (self.taken_in_turn + 1, self.since_reach + 1);
                     if self.taken_in_turn == TURN_DELIVERIES {
-                        self.is_reach_due = true;
                         self.next_turn();
                     }
                     return Poll::Ready(Some(delivery));

@@ -31,14 +31,11 @@ impl Subscribed {
         }
     }
 
-    /// Whether a cut has begun or ended since this report, or a node that it names as unreached is back.
-    pub(super) fn is_outdated(&self, node: &Node, scope: SubscriptionScope) -> bool {
-        if self.unreached.is_empty() {
-            return node.is_cut_off() != self.cut_off;
-        }
-        let known = node.known_nodes(scope);
-        let is_any_back = self.unreached.iter().any(|node| !known.unreached().contains(node));
-        is_any_back || is_cut_off(node, &known, self.cut_off) != self.cut_off
+    /// Whether no node or zone was lost or is back between two reports.
+    pub(super) fn has_same_reach(&self, other: &Self) -> bool {
+        (&self.unreached, self.cut_off, &self.unreached_zones)
+            == (&other.unreached, other.cut_off, &other.unreached_zones)
+            && (self.unreached.len() < MAX_NAMED || self.report.live == other.report.live)
     }
 }
 

@@ -27,9 +27,39 @@ pub struct Reach {
 impl Node {
     /// The nodes that a subscription reaches now.
     pub fn reach(&self, subscription: &Subscription) -> Reach {
-        let known = self.known_nodes(subscription.scope());
+        self.reach_of(subscription.scope(), subscription.instance(), subscription.patterns())
+    }
+
+    /// Waits until a node is lost or back since the reach `before`, and returns the new reach. The future does not borrow the
+    /// subscription. Cancel safe.
+    pub fn reach_changed(
+        &self,
+        subscription: &Subscription,
+        before: &Reach,
+    ) -> impl Future<Output = Reach> + Send + use<> {
+        let (scope, instance, patterns) = (
+            subscription.scope(),
+            subscription.instance(),
+            subscription.patterns().to_vec(),
+        );
+        let (node, unreached, mut changes) = (self.clone(), before.unreached.clone(), self.watch_reach());
+        async move {
+            loop {
+                let reach = node.reach_of(scope, instance, &patterns);
+                if reach.unreached != unreached {
+                    return reach;
+                }
+                if changes.changed().await.is_err() {
+                    return std::future::pending().await;
+                }
+            }
+        }
+    }
+
+    fn reach_of(&self, scope: SubscriptionScope, instance: Instance, patterns: &[Pattern]) -> Reach {
+        let known = self.known_nodes(scope);
         Reach {
-            report: known.report(subscription.instance(), subscription.patterns()),
+            report: known.report(instance, patterns),
             known: known.count(),
             unreached: known.unreached.into_iter().collect(),
             is_cut_off: self.is_cut_off(),

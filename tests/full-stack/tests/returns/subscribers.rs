@@ -194,8 +194,10 @@ async fn the_reach_of_a_subscription_names_nodes_that_are_down_and_says_when_its
             (reach.report.live, reach.known, unreached.join(" "), reach.is_cut_off)
         };
         assert_eq!(reach(), (3, 3, String::new(), false));
+        let lost = (hosts.node(HUB)).reach_changed(&subscription, &hosts.node(HUB).reach(&subscription));
         let third = hosts.cut_off(3);
-        sleep(DOWN_AFTER).await;
+        let (lost, ()) = tokio::join!(timeout(DOWN_AFTER, lost), sleep(DOWN_AFTER));
+        assert_eq!(lost.unwrap().unreached, [NodeId::new("n3").unwrap()]);
         assert_eq!(reach(), (2, 3, "n3".to_owned(), false), "{zones:?}");
         let hub = hosts.cut_off(HUB);
         assert_eq!(

@@ -6,8 +6,9 @@ defmodule Bellwether.Dispatch do
 
   require Logger
 
-  # No message of the mesh has this topic.
+  # No message of the mesh has these topics.
   @notices "$bellwether"
+  @reach "$bellwether:reach"
 
   @doc "Delivers a message of the mesh."
   @spec message(Settings.t(), Mailboxes.t(), map()) :: Mailboxes.t()
@@ -39,6 +40,10 @@ defmodule Bellwether.Dispatch do
     Logger.warning("#{inspect(settings.pubsub)} has missed messages (#{cause}, count #{count}): #{words}")
     deliver(settings, mailboxes, entries(settings, [@notices]), notice(settings, cause, count), Phoenix.PubSub)
   end
+
+  @doc "Tells the processes that have asked for it which nodes are unreached, even if their mailboxes are full."
+  @spec reach(Settings.t(), Bellwether.PubSub.reach()) :: :ok
+  def reach(settings, reach), do: dispatch(entries(settings, [@reach]), {:bellwether_reach, reach}, Phoenix.PubSub)
 
   @doc "Tells the subscribers of notices that broadcasts were not published."
   @spec unsent(Settings.t(), binary(), Error.t(), pos_integer()) :: :ok
@@ -97,7 +102,7 @@ defmodule Bellwether.Dispatch do
 
   # The node has checked the publisher's permission for `topic`, so the name in the term counts only if it leads there.
   defp unescaped(settings, topic, name) do
-    if Routes.escaped?(topic) and name != @notices and Routes.topic(settings.instance, name) == topic,
+    if Routes.escaped?(topic) and name not in [@notices, @reach] and Routes.topic(settings.instance, name) == topic,
       do: [name],
       else: []
   end

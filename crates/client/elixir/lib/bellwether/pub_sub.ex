@@ -29,6 +29,15 @@ defmodule Bellwether.PubSub do
   @spec subscribers(atom(), binary()) :: [pid()]
   def subscribers(pubsub, topic), do: for({pid, _metadata} <- Registry.lookup(pubsub, topic), do: pid)
 
+  @type reach :: %{pubsub: atom(), joined: boolean(), unreached: [String.t()], unreached_zones: [String.t()]}
+
+  @doc """
+  The nodes and zones from which no messages arrive now. `joined` is false while the adapter lacks its node, or that node
+  its mesh. Subscribers of `"$bellwether:reach"` get `{:bellwether_reach, reach}` at each change.
+  """
+  @spec reach(atom()) :: reach()
+  defdelegate reach(pubsub), to: Bellwether.Receiver
+
   # The node of a running adapter, preferably of an adapter of this instance, else of an adapter that helpers use.
   @doc false
   @spec address(Catalogue.instance()) :: Address.t() | nil

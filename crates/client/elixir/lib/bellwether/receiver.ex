@@ -19,6 +19,8 @@ defmodule Bellwether.Receiver do
   @max_line_bytes 97 * 1024 * 1024
   # Feeds whose last number is remembered; a mesh has 256 nodes. Beyond it, the older half is forgotten.
   @max_feeds 1024
+  # While there is no connection to the node.
+  @no_reach %{joined: false, unreached: [], unreached_zones: []}
 
   @causes Map.new(
             ~w(slow_subscriber link_overrun backlog_overrun restarted unverified unreachable storage)a,
@@ -27,6 +29,12 @@ defmodule Bellwether.Receiver do
 
   @spec start_link(Settings.t()) :: GenServer.on_start()
   def start_link(settings), do: GenServer.start_link(__MODULE__, settings)
+
+  @spec reach(atom()) :: Bellwether.PubSub.reach()
+  def reach(pubsub) do
+    reach = with {:ok, reach} <- Registry.meta(pubsub, :bellwether_reach), do: reach, else: (:error -> @no_reach)
+    Map.put(reach, :pubsub, pubsub)
+  end
 
   # The first attempt is made here, so that the processes that start next find the subscription live.
   @impl true
@@ -149,6 +157,7 @@ defmodule Bellwether.Receiver do
     end
 
     Process.send_after(self(), :connect, state.pause_ms)
+    state = on_reach(state, @no_reach)
     %{state | problem: error.reason, pause_ms: min(2 * state.pause_ms, @pause_ms.last)}
   end
 
@@ -226,6 +235,9 @@ defmodule Bellwether.Receiver do
     if report["warning"], do: Logger.warning("#{inspect(state.settings.pubsub)}: #{report["warning"]}")
     is_cut_off = report["cut_off"] == true
     if is_cut_off != state.is_cut_off, do: log_reach(state.settings.pubsub, is_cut_off)
+    unreached = Enum.sort(Enum.uniq((report["unreached"] || []) ++ (report["not_yet"] || [])))
+    zones = report["unreached_zones"] || []
+    state = on_reach(state, %{joined: report["joined"] == true, unreached: unreached, unreached_zones: zones})
     advance(%{state | pause_ms: @pause_ms.first, is_cut_off: is_cut_off}, report)
   end
 
@@ -256,6 +268,13 @@ defmodule Bellwether.Receiver do
       {0, _parts} -> state
       {count, parts} -> missed(%{state | parts: parts}, :unreadable, count, "parts of large broadcasts have not come")
     end
+  end
+
+  defp on_reach(%{settings: %{pubsub: pubsub} = settings} = state, reach) do
+    before = reach(pubsub)
+    Registry.put_meta(pubsub, :bellwether_reach, reach)
+    if reach(pubsub) != before, do: Dispatch.reach(settings, reach(pubsub))
+    state
   end
 
   defp log_reach(pubsub, true),

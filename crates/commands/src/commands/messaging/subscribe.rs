@@ -85,7 +85,7 @@ impl Subscribe {
     }
 
     fn request(&self, client: &Client, patterns: Vec<(Instance, Pattern)>) -> Request {
-        let mut request = client.subscribe(patterns).scope(self.scope);
+        let mut request = client.subscribe(patterns).scope(self.scope).with_lost_nodes();
         if let Some(severity) = self.severity {
             request = request.severity(severity);
         }
