@@ -37,7 +37,7 @@ pub struct Published {
     /// The outcome at each peer that wanted the message, if confirmations were requested.
     #[serde(default)]
     pub peers: Vec<PeerOutcome>,
-    /// Says why a message that looks like an alert raises none.
+    /// Says why a message that looks like an alert, a metric or a health report has no effect.
     #[serde(default)]
     pub warning: Option<String>,
 }

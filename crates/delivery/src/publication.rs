@@ -3,10 +3,10 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use bellwether::catalogue::alert::look_alike_warning;
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
+use bellwether::look_alike_warning;
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched, Wakeups};
 use bellwether::streams::APPENDED_AS;

@@ -99,6 +99,8 @@ pub use bellwether_broker::{ClientMemory, ClientTask, Held, Holding};
 #[doc(hidden)]
 pub use bellwether_reporting::audit;
 #[doc(hidden)]
+pub use bellwether_reporting::rules::look_alikes::look_alike_warning;
+#[doc(hidden)]
 pub use bellwether_reporting::trends;
 #[doc(inline)]
 pub use bellwether_reporting::{

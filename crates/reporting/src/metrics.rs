@@ -37,8 +37,6 @@ pub use crate::rules::threshold::{Threshold, ThresholdScope};
 
 /// The node's own series. They have a table of their own, so that no program displaces them.
 const MAX_OWN_SERIES: usize = 2_048;
-/// Largest payload that is parsed, in bytes; larger messages are not treated as metrics.
-const MAX_PAYLOAD_BYTES: usize = 64 << 10;
 /// Alerts that are raised by the report itself. Further alerts wait for the next check, up to a second.
 const ANNOUNCING: Budget = Budget::new(Duration::from_millis(100), 32);
 
@@ -115,11 +113,8 @@ impl MetricsPart {
 
     /// Judges and keeps the values of a message published in `metrics`, if it is a metric.
     pub(crate) fn record_metric(&self, draft: &Draft) {
-        if draft.content_type.is_json()
-            && draft.payload.len() <= MAX_PAYLOAD_BYTES
-            && self.is_enabled()
-            && let Some(mut report) =
-                Report::read(&draft.event, draft.topic.as_str(), &draft.payload, self.id().as_str())
+        if self.is_enabled()
+            && let Some(mut report) = Report::of(draft, self.id().as_str())
         {
             self.record(&mut report);
         }

@@ -15,6 +15,7 @@
 //! - [`resources`]: alerts about the host's CPU, memory and file systems.
 //! - `mounts`, `units`: which file systems count, and which units of systemd are in trouble.
 //! - [`series`]: the last value of each metric, by its labels.
+//! - `look_alikes`: warnings about messages that look like reports, and have no effect.
 //! - [`threshold`]: configurable limits on metrics.
 //! - [`alert_book`]: the life cycle of alerts.
 //! - [`keeping`]: when a node publishes a problem as an alert.
@@ -65,6 +66,8 @@ pub mod log_filter;
 pub mod log_level;
 pub mod log_record;
 pub mod log_summary;
+#[doc(hidden)]
+pub mod look_alikes;
 #[doc(hidden)]
 pub mod services;
 pub mod store_settings;

@@ -76,6 +76,12 @@ fn a_threshold_is_set_listed_and_removed() {
     let listed = node.run(&["thresholds"]);
     assert_eq!(listed.stdout, set.stdout);
     assert!(listed.stderr.contains("`deep/queue` matches no series"), "{listed:?}");
+    assert_eq!(listed.stderr, set.stderr);
+    let quoted = r#"{"metric_name":"queue_depth","value":"101"}"#;
+    let quoted = node.run(&["pub", "metrics", "queue", "--event", "performance_metric", quoted]);
+    assert!(quoted.stderr.contains("a number without quotes"), "{quoted:?}");
+    let quoted = node.run(&["broadcast", "metrics", r#"{"component":"shop","metrics":{"open":"3"}}"#]);
+    assert!(quoted.stderr.contains("write them without quotes"), "{quoted:?}");
     let listed = rows(&node.run(&["thresholds", "list", "--format", "json"]));
     assert_eq!((listed.len(), &listed[0]["id"]), (1, &json!("deep/queue")));
 

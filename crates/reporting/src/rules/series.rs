@@ -14,8 +14,8 @@ use bellwether_message::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::log_errors::LogErrors;
-pub(crate) use self::report::Report;
 use self::report::{MAX_NAME_BYTES, MAX_NUMBERS};
+pub(crate) use self::report::{Report, kind_of};
 pub(crate) use self::table::{MAX_SERIES, Observer, SeriesTable};
 
 /// A series that has missed this many reports is overdue.

@@ -18,6 +18,7 @@ use serde_json::{Map, Value};
 pub use self::cards::{Card, Cards, RENEW_EVERY, Reported};
 pub use self::moving::{by_own_clock, names_one_host, supersedes};
 pub use self::report::{Report, Stop};
+pub(crate) use self::report::{has_fields, is_report};
 pub use self::trouble::Trouble;
 
 /// Entries of one node. When the table is full, a new entry replaces the entry with the oldest report among those that

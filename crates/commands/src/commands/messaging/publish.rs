@@ -11,9 +11,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context;
-use bellwether::catalogue::alert::look_alike_warning;
 use bellwether::catalogue::level;
 use bellwether::config::host_name;
+use bellwether::look_alike_warning;
 use bellwether_client::{PublishError, PublishedLater};
 use bellwether_message::{Draft, Due, IDEMPOTENCY_KEY, Instance, NodeId, Timestamp, Topic};
 use bellwether_text::Line;

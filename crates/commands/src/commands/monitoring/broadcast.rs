@@ -9,7 +9,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use crate::ask::{Method, NodeOptions};
-use crate::failure::{Failure, print_stderr};
+use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::input::Input;
 use crate::output::printable;
 
@@ -58,12 +58,14 @@ impl Broadcast {
         #[derive(Deserialize)]
         struct Sent {
             id: Option<String>,
+            warning: Option<String>,
         }
 
         let answer = self
             .node
             .ask(Method::Post, &format!("/v1/broadcast/{helper}"), arguments)?;
         let sent: Sent = answer.parse()?;
+        print_warnings(sent.warning);
         answer.print_as(printable(sent.id.as_deref().unwrap_or("disabled")))
     }
 

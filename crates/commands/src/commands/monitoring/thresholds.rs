@@ -166,7 +166,19 @@ impl Thresholds {
                     rule.body()?.to_string(),
                     failure,
                 )?;
-                answer.print(|| print(&[answer.parse()?]))
+                answer.print(|| {
+                    print(&[answer.parse()?])?;
+                    // Only the list says what a node's own threshold matches. Not every client may read it.
+                    let list = || {
+                        self.node
+                            .ask_with(Method::Get, &format!("{PATH}?status=true"), "", failure)
+                    };
+                    if let Some(Ok(listed)) = (!rule.mesh).then(list) {
+                        let is_it = |it: &&Value| it["id"] == *rule.id && it["scope"] != "mesh";
+                        listed.parse::<Vec<Value>>()?.iter().filter(is_it).for_each(warn_of);
+                    }
+                    Ok(())
+                })
             }
             Some(Action::Remove { id, mesh }) => {
                 let answer = self.node.ask_with(Method::Delete, &path_of(id, *mesh), "", failure)?;
@@ -207,9 +219,13 @@ fn print(thresholds: &[Value]) -> Result<(), Failure> {
 /// Says where a threshold has no effect.
 fn warn_of(threshold: &Value) {
     let id = threshold["id"].as_str().unwrap_or_default();
-    if threshold["series"] == 0 && threshold["enabled"] == true && threshold["missing"][0].is_null() {
+    if threshold["series"] == 0 && threshold["enabled"] == true {
+        let place = match threshold["missing"][0].is_null() {
+            true => "so far",
+            false => "at the nodes that have answered",
+        };
         print_warnings([format!(
-            "`{id}` matches no series so far; `bellwether metrics` has their names and labels"
+            "`{id}` matches no series {place}; `bellwether metrics` has their names and labels"
         )]);
     }
     for (field, meaning) in EXCEPTIONS {

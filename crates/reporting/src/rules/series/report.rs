@@ -4,12 +4,15 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bellwether_config::thresholds::{MAX_LABEL_BYTES, MAX_LABELS};
+use bellwether_message::Draft;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::{GaugeKind, Limit};
 
+/// Largest payload that is parsed, in bytes; larger messages are not treated as metrics.
+const MAX_PAYLOAD_BYTES: usize = 64 << 10;
 /// Longest name of a metric, number, component or host, in bytes.
 pub(super) const MAX_NAME_BYTES: usize = 256;
 /// Numbers in the tags of one message. Further numbers are left out.
@@ -42,16 +45,27 @@ pub(crate) struct Report<'a> {
     pub(crate) limit: Option<Limit>,
 }
 
+/// The kind of metric that has this event tag.
+pub(crate) fn kind_of(event: &str) -> Option<GaugeKind> {
+    Some(match event {
+        "performance_metric" => GaugeKind::Performance,
+        "throughput_metric" => GaugeKind::Throughput,
+        "latency_metric" => GaugeKind::Latency,
+        "resource_usage" => GaugeKind::Resource,
+        _ => return None,
+    })
+}
+
 impl<'a> Report<'a> {
+    /// Reads a message that the node `own` publishes on `metrics`. `None` if it is no metric.
+    pub(crate) fn of(draft: &'a Draft, own: &'a str) -> Option<Self> {
+        let is_read = draft.content_type.is_json() && draft.payload.len() <= MAX_PAYLOAD_BYTES;
+        is_read.then(|| Self::read(&draft.event, draft.topic.as_str(), &draft.payload, own))?
+    }
+
     /// `None` unless the type and the payload are those of a metric.
     pub(crate) fn read(event: &str, topic: &'a str, payload: &'a [u8], own: &'a str) -> Option<Self> {
-        let kind = match event {
-            "performance_metric" => GaugeKind::Performance,
-            "throughput_metric" => GaugeKind::Throughput,
-            "latency_metric" => GaugeKind::Latency,
-            "resource_usage" => GaugeKind::Resource,
-            _ => return None,
-        };
+        let kind = kind_of(event)?;
         let fields: Fields<'a> = serde_json::from_str(str::from_utf8(payload).ok()?).ok()?;
         let (name, component, value, unit) = match kind {
             GaugeKind::Performance => {
@@ -99,6 +113,12 @@ impl<'a> Report<'a> {
         }
         report.fit_labels();
         Some(report)
+    }
+
+    /// Whether it is a broadcast without any number, and with a text that reads as a number.
+    pub(crate) fn has_only_quoted_numbers(&self) -> bool {
+        let is_empty = self.name == self.component && self.value == 0.0 && self.numbers.is_empty();
+        is_empty && self.labels.iter().any(|(_, text)| finite(text).is_some())
     }
 
     /// The component of the further numbers. A throughput has none, but its broadcast had one.

@@ -90,10 +90,20 @@ fn status(word: &str) -> Option<ServiceStatus> {
     })
 }
 
+/// Whether this is the event tag of a report.
+pub(crate) fn is_report(event: &str) -> bool {
+    event == ComponentHealth::TYPE.tag || event == HealthCheck::TYPE.tag
+}
+
+/// Whether a payload has the fields that a report needs.
+pub(crate) fn has_fields(payload: &[u8]) -> bool {
+    serde_json::from_slice::<Fields<'_>>(payload).is_ok_and(|fields| name_in(Some(fields.component)).is_some())
+}
+
 impl Report {
     /// Reads a message that the node `own` has published on `health`. `None` if it is not about a service.
     pub fn read(draft: &Draft, own: &NodeId) -> Option<Self> {
-        if draft.event != ComponentHealth::TYPE.tag && draft.event != HealthCheck::TYPE.tag {
+        if !is_report(&draft.event) {
             return None;
         }
         let fields: Fields<'_> = serde_json::from_slice(&draft.payload).ok()?;
