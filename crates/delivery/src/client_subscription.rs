@@ -83,6 +83,8 @@ pub struct SubscriptionFilter {
     pub scope: SubscriptionScope,
     /// Only messages that the nodes have without their history.
     pub skips_history: bool,
+    /// Not the messages of its own connection. The listener [leaves these out](ClientSubscription::skips_own).
+    pub skips_own: bool,
     /// Only the matches of this search.
     pub search: Option<Box<Search>>,
 }
@@ -144,6 +146,11 @@ impl ClientSubscription {
             State::Opening(_) => None,
             State::Open(open) => Some(open.next_report()),
         }
+    }
+
+    /// Whether the client does not want the messages that it has published itself.
+    pub fn skips_own(&self) -> bool {
+        matches!(&self.0, State::Open(open) if open.skips_own)
     }
 
     /// Fails if the client has lost access to everything in one of the instances.

@@ -29,6 +29,7 @@ mod web_socket;
 mod appending;
 mod assurance;
 mod changes;
+mod own_messages;
 mod pending_publishes;
 mod place;
 mod publication;
@@ -68,6 +69,7 @@ pub use self::handover::{Handover, Upgrade, UpgradedSession};
 pub use self::job_json::JobJson;
 pub use self::log_throttle::LogThrottle;
 pub use self::notice::notice;
+pub use self::own_messages::OwnMessages;
 pub use self::pending_publishes::{Outcome, PendingPublishes};
 pub use self::place::{Charge, Room, UnfinishedInput, read_ahead};
 pub use self::publication::{

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use bellwether::Node;
 use bellwether::event_types::Checked;
+use bellwether::{Delivery, MessageId, Node};
 use bellwether_access::Session;
+use bellwether_lock::Mutex;
 
+use crate::own_messages::OwnMessages;
 use crate::publication::Publication;
 use crate::publish_receipt::PublishReceipt;
 use crate::refusal::Refusal;
@@ -19,6 +21,8 @@ use crate::refusal::Refusal;
 const MAX_PENDING: usize = 256;
 /// Maximum size of their payloads. One message may exceed it.
 const MAX_PENDING_BYTES: usize = 4 << 20;
+/// Runs of its own messages that a subscription without echo can be behind.
+const OWN_RANGES: usize = 1_024;
 
 /// The result of publishing one message.
 pub type Outcome = Result<PublishReceipt, Refusal>;
@@ -27,6 +31,8 @@ pub type Outcome = Result<PublishReceipt, Refusal>;
 pub struct PendingPublishes<L> {
     pending: VecDeque<PendingPublish<L>>,
     bytes: usize,
+    /// Set once the client has asked for a subscription without echo.
+    own: Option<Arc<Mutex<OwnMessages<OWN_RANGES>>>>,
 }
 
 struct PendingPublish<L> {
@@ -72,6 +78,7 @@ impl<L> Default for PendingPublishes<L> {
         Self {
             pending: VecDeque::new(),
             bytes: 0,
+            own: None,
         }
     }
 }
@@ -102,6 +109,21 @@ impl<L> PendingPublishes<L> {
         self.pending.is_empty()
     }
 
+    /// From now on, remembers which messages are the client's [own](Self::is_own).
+    pub fn remember_own(&mut self) {
+        self.own.get_or_insert_default();
+    }
+
+    /// Whether a delivery is a message that was published here.
+    pub fn is_own(&self, delivery: &Delivery, node: &Node) -> bool {
+        let (Some(own), Delivery::Message(message)) = (&self.own, delivery) else {
+            return false;
+        };
+        let source = message.source();
+        (&source.node, source.epoch) == (node.id(), node.epoch())
+            && own.lock().contains(message.instance(), message.seq())
+    }
+
     /// Starts to publish a message. If it is invalid already, its error takes its place in the order.
     pub fn start(
         &mut self,
@@ -126,6 +148,8 @@ impl<L> PendingPublishes<L> {
             Ok(mut publication) => {
                 bytes = publication.draft.payload.len();
                 let (node, session, progress) = (node.clone(), session.clone(), progress.clone());
+                let own = self.own.clone();
+                let remember = move |id: &MessageId| own.iter().for_each(|own| own.lock().record(id.instance, id.seq));
                 let mut publishing = Box::pin(async move {
                     let searched = publication.search(&node, &session).await;
                     // `publish_next` polls it once the previous message is published.
@@ -144,7 +168,9 @@ impl<L> PendingPublishes<L> {
                     progress.is_published.store(true, Ordering::Relaxed);
                     let _checked = admitted?;
                     // On its first poll, which follows at once.
-                    publication.publish_admitted(searched?, &node, &session).await
+                    publication
+                        .publish_admitted(searched?, &node, &session, &remember)
+                        .await
                 });
                 match publishing.as_mut().poll(context) {
                     Poll::Ready(outcome) => State::Done(outcome),

@@ -10,7 +10,7 @@ use bellwether::look_alike_warning;
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched, Wakeups};
 use bellwether::streams::APPENDED_AS;
-use bellwether::{Confirm, ContentType, Draft, Instance, Node, Timestamp, Topic};
+use bellwether::{Confirm, ContentType, Draft, Instance, MessageId, Node, Timestamp, Topic};
 use bellwether_access::Session;
 use serde_json::value::RawValue;
 
@@ -45,7 +45,7 @@ impl Publication {
     pub async fn publish(&mut self, node: &Node, session: &Session) -> Result<PublishReceipt, Refusal> {
         let searched = self.search(node, session).await?;
         let _checked = self.admit(&searched, node, session).await?;
-        self.publish_admitted(searched, node, session).await
+        self.publish_admitted(searched, node, session, &|_| {}).await
     }
 
     /// Publishes messages like this one at once, with payloads whose content type was [detected](ContentType::detect). Returns
@@ -183,7 +183,7 @@ impl Publication {
     }
 
     /// Publishes an [admitted](Self::admit) message on the first poll, then waits for the disk and for the
-    /// confirmations asked for. With [`Confirm::None`] it waits for neither.
+    /// confirmations asked for. With [`Confirm::None`] it waits for neither. `on_published` is called before the wait.
     ///
     /// # Errors
     /// [`Refusal`]; nothing was published, except with [`Reason::NotStored`].
@@ -192,9 +192,10 @@ impl Publication {
         searched: Searched,
         node: &Node,
         session: &Session,
+        on_published: &(dyn Fn(&MessageId) + Sync),
     ) -> Result<PublishReceipt, Refusal> {
         let change = node.change_by(self.instance, &self.draft);
-        let mut receipt = self.publish_searched(searched, node, session).await?;
+        let mut receipt = self.publish_searched(searched, node, session, on_published).await?;
         receipt.warning = look_alike_warning(self.instance, &self.draft);
         if let Some(change) = change.filter(|_| !receipt.duplicate) {
             node.audit(session.caller().name(), *change);
@@ -207,6 +208,7 @@ impl Publication {
         searched: Searched,
         node: &Node,
         session: &Session,
+        on_published: &(dyn Fn(&MessageId) + Sync),
     ) -> Result<PublishReceipt, Refusal> {
         let _under_way = match searched {
             Searched::New(under_way) => under_way,
@@ -239,6 +241,9 @@ impl Publication {
         }
         if matches!(confirm, Confirm::None | Confirm::Local) {
             let PublishedOnce { id, is_duplicate } = node.publish_once(instance, draft, attempt)?;
+            if !is_duplicate {
+                on_published(&id);
+            }
             if confirm == Confirm::Local {
                 node.stored(&id).await?;
             }
@@ -250,7 +255,7 @@ impl Publication {
             });
         }
         let (confirmed, duplicate) = node
-            .publish_once_confirmed(instance, draft, attempt, confirm, within)
+            .publish_once_telling(instance, draft, attempt, (confirm, within), on_published)
             .await?;
         Ok(PublishReceipt {
             duplicate,

@@ -23,6 +23,7 @@ use bellwether::event_types::Checked;
 use bellwether::streams::StreamName;
 use bellwether::{Instance, MessageId, Node, Topic};
 use bellwether_access::{PolicyWatch, Session};
+use bellwether_delivery::OwnMessages;
 use bellwether_delivery::Turn;
 
 use self::access::Rights;
@@ -36,11 +37,12 @@ use crate::fault::Fault;
 use crate::jetstream::home::publishing::Targets;
 use crate::message_encoder::MessageEncoder;
 use crate::output_buffer::{OutputBuffer, WRITTEN_CHUNKS};
-use crate::own_messages::OwnMessages;
 use crate::pings::{Due, Pings};
 use crate::server_context::ServerContext;
 use crate::subscriptions::Subscriptions;
 
+/// Runs of its own messages that a client without echo can be behind.
+const OWN_RANGES: usize = 16_384;
 /// Messages of one client, sent or received, before other clients have their turn.
 const TURN_MESSAGES: usize = 1024;
 /// After this many messages or bytes from a client, the mesh is checked for free capacity.
@@ -89,7 +91,7 @@ pub(crate) struct Client {
     /// Whether the last messages were published together. The next ones may then join them, also after a pause in the input.
     is_in_run: bool,
     drafts: DraftBuilder,
-    own_messages: OwnMessages,
+    own_messages: OwnMessages<OWN_RANGES>,
     /// `None` as long as the client does not use JetStream.
     jetstream: Option<Box<ClientJetStream>>,
     /// The result of the last check for a message that expects a certain previous message.

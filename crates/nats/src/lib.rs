@@ -27,7 +27,6 @@ mod destination;
 mod draft_builder;
 mod message_encoder;
 mod output_buffer;
-mod own_messages;
 mod pings;
 mod subscriptions;
 

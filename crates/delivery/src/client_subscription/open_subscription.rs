@@ -24,6 +24,7 @@ const TURN_DELIVERIES: usize = 64;
 pub(super) struct OpenSubscription {
     node: Node,
     scope: SubscriptionScope,
+    pub(super) skips_own: bool,
     subscriptions: Vec<Subscription>,
     /// Index of the subscription whose turn it is. A turn continues across calls: otherwise a reader whose chunks
     /// always fill up at the same subscription would give that subscription less than its share.
@@ -52,6 +53,11 @@ impl OpenSubscription {
         from: &Beginning,
         filter: SubscriptionFilter,
     ) -> Result<(Self, Subscribed), Refusal> {
+        if filter.skips_own && patterns.values().flatten().any(|pattern| pattern.queue().is_some()) {
+            let words =
+                "`echo` cannot be false in a queue group: no other member would get the messages that are left out";
+            return Err(Refusal::new(Reason::BadField, words));
+        }
         let mut permits = Vec::new();
         for (instance, patterns) in &patterns {
             for pattern in patterns {
@@ -89,6 +95,7 @@ impl OpenSubscription {
         let this = Self {
             node: node.clone(),
             scope: filter.scope,
+            skips_own: filter.skips_own,
             live: (!subscribed.report.is_complete()).then(|| live_on_all(node, &subscriptions)),
             reach,
             since_reach: 0,

@@ -339,3 +339,22 @@ async fn plain_requests_and_foreign_origins_are_refused() {
     };
     assert_eq!(response.status(), 403);
 }
+
+#[tokio::test]
+async fn a_subscription_without_echo_gets_only_the_messages_of_others() {
+    let server = TestServer::start().await;
+    let (mut socket, mut other) = (Socket::connect(server.addr).await, Socket::connect(server.addr).await);
+    let subscribe = |id, pattern| json!({"op": "subscribe", "id": id, "patterns": [pattern], "echo": false});
+    socket.subscribe(&subscribe("s", "events/t")).await;
+    other.subscribe(&subscribe("s", "events/t")).await;
+    let publish =
+        |text, confirm| json!({"op": "publish", "instance": "events", "topic": "t", "text": text, "confirm": confirm});
+    for (text, confirm) in [("1", "local"), ("2", "all")] {
+        assert_eq!(socket.ask(&publish(text, confirm)).await["op"], "published");
+    }
+    expect_payloads(&mut other, "s", 1..=2).await;
+    assert_eq!(other.ask(&publish("3", "local")).await["op"], "published");
+    expect_payloads(&mut socket, "s", [3]).await;
+    let refused = socket.ask(&subscribe("q", "events/$queue:q:t")).await;
+    refused.assert_has(json!({"op": "error", "id": "q", "reason": "bad_field"}));
+}

@@ -53,6 +53,7 @@ pub(crate) enum Effect<'a> {
         channel: ChannelId,
         topic: Arc<ChannelTopic>,
         from: Beginning,
+        skips_own: bool,
     },
     /// Unsubscribe the channel, or cancel its pending subscribe.
     Unsubscribe(ChannelId),
@@ -181,7 +182,7 @@ impl Channels {
             let words = format!("a socket has at most {MAX_CHANNELS} channels; use wildcards, or a second socket");
             return Err(Refusal::new(Reason::TooManyChannels, words));
         }
-        let from = join::beginning(frame.payload)?;
+        let (from, skips_own) = join::parse(frame.payload)?;
         let id = ChannelId(self.next_id);
         self.next_id += 1;
         let topic: Arc<str> = (&*frame.topic).into();
@@ -198,6 +199,7 @@ impl Channels {
             channel: id,
             topic: parsed_topic,
             from,
+            skips_own,
         })
     }
 

@@ -3,10 +3,11 @@
 use bellwether_delivery::{Beginning, BeginningError, Reason, Refusal};
 use bellwether_text::{with_causes, without_middle};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use crate::messaging::phoenix::frame::Payload;
 
-/// The parameters of a join: an object with `since` and `from`, both optional. Other fields belong to the application
+/// The parameters of a join: an object with `since`, `from` and `echo`, all optional. Other fields belong to the application
 /// and are ignored, and so are parameters that are not an object.
 ///
 /// | parameter | the channel starts |
@@ -18,25 +19,30 @@ use crate::messaging::phoenix::frame::Payload;
 /// `since` takes precedence over `from`: with `() => ({from: "last:10", since: cursor})` a client starts with ten
 /// messages and later resumes at its cursor.
 #[derive(Debug, Default, Deserialize)]
-struct Params {
+struct Params<'a> {
+    /// Only `false` has a meaning.
+    #[serde(default, borrow)]
+    echo: Option<&'a RawValue>,
     #[serde(default)]
     since: Option<String>,
     #[serde(default)]
     from: Option<String>,
 }
 
-/// Reads from a join's parameters where the channel starts.
-pub(crate) fn beginning(payload: Payload<'_>) -> Result<Beginning, Refusal> {
-    let Payload::Json(json) = payload else {
-        return Ok(Beginning::default());
+/// Reads from a join's parameters where the channel starts, and whether it leaves out the messages of its own socket.
+pub(crate) fn parse(payload: Payload<'_>) -> Result<(Beginning, bool), Refusal> {
+    let params = match payload {
+        Payload::Json(json) if json.starts_with('{') => serde_json::from_str(json).map_err(|err| {
+            let words = format!("the join parameters are invalid: {}", without_middle(err));
+            Refusal::new(Reason::BadQuery, words)
+        })?,
+        _ => Params::default(),
     };
-    if !json.starts_with('{') {
-        return Ok(Beginning::default());
-    }
-    let params: Params = serde_json::from_str(json).map_err(|err| {
-        let words = format!("the join parameters are invalid: {}", without_middle(err));
-        Refusal::new(Reason::BadQuery, words)
-    })?;
+    let skips_own = params.echo.is_some_and(|echo| echo.get() == "false");
+    Ok((beginning(params)?, skips_own))
+}
+
+fn beginning(params: Params<'_>) -> Result<Beginning, Refusal> {
     let (parameter, read) = match (params.since, params.from) {
         (Some(since), _) => ("since", Beginning::after(&since)),
         (None, Some(from)) => ("from", from.parse()),
@@ -59,7 +65,7 @@ mod tests {
 
     #[test]
     fn since_takes_precedence_over_from_and_null_counts_as_missing() {
-        let of = |json| beginning(Payload::Json(json)).unwrap().for_instance(Instance::Alerts);
+        let of = |json| parse(Payload::Json(json)).unwrap().0.for_instance(Instance::Alerts);
         assert_eq!(of("{}"), ReplayFrom::Live);
         assert_eq!(of("null"), ReplayFrom::Live);
         assert_eq!(of("[1]"), ReplayFrom::Live);
@@ -71,7 +77,7 @@ mod tests {
             ReplayFrom::Resume(Vec::new())
         );
         assert!(matches!(of(r#"{"since":"alerts/a/7/9"}"#), ReplayFrom::After(_)));
-        assert_eq!(beginning(Payload::Bytes(b"x")).unwrap(), Beginning::default());
+        assert_eq!(parse(Payload::Bytes(b"x")).unwrap().0, Beginning::default());
     }
 
     #[test]
@@ -82,7 +88,7 @@ mod tests {
             (r#"{"since":"alerts/a/7"}"#, Reason::BadToken, "3 of the four parts"),
             (r#"{"from":"first"}"#, Reason::BadQuery, "`first` is not a valid start"),
         ] {
-            let refusal = beginning(Payload::Json(json)).unwrap_err();
+            let refusal = parse(Payload::Json(json)).unwrap_err();
             assert_eq!(refusal.reason(), reason, "{json}");
             assert!(refusal.words().contains(words), "{json}: {}", refusal.words());
         }

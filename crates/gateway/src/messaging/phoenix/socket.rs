@@ -209,11 +209,22 @@ impl<C: Carrier> SocketTask<C> {
         for effect in self.channels.on_frame(frame) {
             match effect {
                 Effect::Write(frame) => self.socket.push(frame),
-                Effect::Subscribe { channel, topic, from } => {
+                Effect::Subscribe {
+                    channel,
+                    topic,
+                    from,
+                    skips_own,
+                } => {
+                    if skips_own {
+                        self.pending.remember_own();
+                    }
+                    let filter = SubscriptionFilter {
+                        skips_own,
+                        ..SubscriptionFilter::default()
+                    };
                     let patterns = BTreeMap::from([(topic.instance, vec![topic.pattern.clone()])]);
                     let (node, session) = (&self.setup.node, &self.setup.session);
-                    let subscription =
-                        ClientSubscription::opening(node, session, patterns, from, SubscriptionFilter::default());
+                    let subscription = ClientSubscription::opening(node, session, patterns, from, filter);
                     self.subscriptions.insert((channel, subscription));
                 }
                 Effect::Unsubscribe(channel) => self.subscriptions.retain(|(known, _)| *known != channel),
@@ -274,7 +285,8 @@ impl<C: Carrier> SocketTask<C> {
         let channel = *channel;
         match event {
             SubscriptionEvent::Delivery(delivery) => {
-                if !self.watch.may_receive(&delivery) {
+                let is_echo = subscription.skips_own() && self.pending.is_own(&delivery, &self.setup.node);
+                if is_echo || !self.watch.may_receive(&delivery) {
                     return;
                 }
                 let cursor = subscription.cursor();

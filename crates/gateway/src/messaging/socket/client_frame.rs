@@ -104,6 +104,7 @@ enum Fields {
         from: Option<String>,
         severity: Option<String>,
         scope: Option<String>,
+        echo: Option<bool>,
         credit: Option<u32>,
     },
     Credit {
@@ -176,6 +177,7 @@ impl<'a> ClientFrame<'a> {
                 from,
                 severity,
                 scope,
+                echo,
                 credit,
             } => Self::Subscribe(Subscribe {
                 id,
@@ -183,6 +185,7 @@ impl<'a> ClientFrame<'a> {
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
                 filter: SubscriptionFilter {
                     skips_history: false,
+                    skips_own: echo == Some(false),
                     search: None,
                     severity: severity.map(|text| parse_choice("severity", &text)).transpose()?,
                     scope: scope

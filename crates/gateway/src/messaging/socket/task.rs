@@ -237,7 +237,8 @@ impl SocketTask {
                 (ServerFrame::Subscribed { id, report, cursor }.text(), false)
             }
             SourceEvent::Subscription(SubscriptionEvent::Delivery(delivery)) => {
-                if !self.watch.may_receive(&delivery) {
+                let skips_own = matches!(source, Source::Subscription(subscription) if subscription.skips_own());
+                if !self.watch.may_receive(&delivery) || skips_own && self.pending.is_own(&delivery, &self.api.node) {
                     return;
                 }
                 let text = if let Delivery::Message(envelope) = &delivery {

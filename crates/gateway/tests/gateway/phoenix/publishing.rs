@@ -115,3 +115,20 @@ async fn a_push_is_checked_against_the_newest_version_of_its_event_type() {
         assert_eq!(response, json!({"reason": "schema_mismatch", "message": message}));
     }
 }
+
+#[tokio::test]
+async fn a_channel_without_echo_gets_only_the_messages_of_others() {
+    let server = start().await;
+    let (mut quiet, mut other) = (server.phoenix().await, server.phoenix().await);
+    quiet.join("events:room", json!({"echo": false})).await;
+    other.join("events:room", json!({"echo": "of the application"})).await;
+    assert_eq!(quiet.ask("events:room", "said", json!({"n": 1})).await.0, "ok");
+    assert_eq!(other.next().await.payload["n"], 1);
+    other.push(None, "events:room", "said", json!({"n": 2})).await;
+    assert_eq!(quiet.next().await.payload["n"], 2);
+    assert!(
+        [other.next().await, other.next().await]
+            .iter()
+            .any(|frame| frame.payload["n"] == 2)
+    );
+}

@@ -74,6 +74,19 @@ impl Node {
         confirm: Confirm,
         within: Duration,
     ) -> Result<(Confirmed, bool), PublishConfirmedError> {
+        (self.publish_once_telling(instance, draft, attempt, (confirm, within), &|_| {})).await
+    }
+
+    /// Like [`publish_once_confirmed`](Self::publish_once_confirmed), and calls `on_published` for a new message before it waits.
+    #[doc(hidden)]
+    pub async fn publish_once_telling(
+        &self,
+        instance: Instance,
+        draft: &Draft,
+        attempt: Attempt<'_>,
+        (confirm, within): (Confirm, Duration),
+        on_published: &(dyn Fn(&MessageId) + Sync),
+    ) -> Result<(Confirmed, bool), PublishConfirmedError> {
         let deadline = Instant::now() + within;
         let mesh = self.mesh();
         // In an instance with copies, the nodes that keep them confirm; otherwise the peers that want the message.
@@ -102,6 +115,9 @@ impl Node {
             });
         }
         let PublishedOnce { id, is_duplicate } = self.publish_once(instance, draft, attempt)?;
+        if !is_duplicate {
+            on_published(&id);
+        }
         if confirm != Confirm::None {
             self.stored(&id).await?;
         }

@@ -78,6 +78,9 @@ impl SocketTask {
             filter,
             ..
         } = subscribe;
+        if filter.skips_own {
+            self.pending.remember_own();
+        }
         let session = self.watch.session();
         let subscription = ClientSubscription::opening(&self.api.node, session, patterns.0, from, filter);
         self.sources.insert((id, Source::Subscription(subscription)));

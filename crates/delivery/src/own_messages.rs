@@ -4,20 +4,17 @@ use std::collections::VecDeque;
 
 use bellwether::Instance;
 
-/// Ranges of seqs that are kept per instance. When full, the oldest is dropped; messages in it that are not delivered
-/// yet reach their publisher.
-const MAX_RANGES: usize = 16_384;
-
-/// The seqs of one client's messages in the feeds of its node.
+/// The seqs of one client's messages in the feeds of its node. At most `MAX_RANGES` ranges of 16 bytes are kept per instance. When
+/// full, the oldest is dropped; messages in it that are not delivered yet reach their publisher.
 #[derive(Debug, Default)]
-pub(crate) struct OwnMessages {
+pub struct OwnMessages<const MAX_RANGES: usize> {
     /// Per instance, in rising order: the first and last seq of each contiguous range.
     ranges: [VecDeque<(u64, u64)>; Instance::COUNT],
 }
 
-impl OwnMessages {
+impl<const MAX_RANGES: usize> OwnMessages<MAX_RANGES> {
     /// Records a message that the client has published.
-    pub(crate) fn record(&mut self, instance: Instance, seq: u64) {
+    pub fn record(&mut self, instance: Instance, seq: u64) {
         let Some(ranges) = self.ranges.get_mut(instance.index()) else {
             return;
         };
@@ -33,7 +30,7 @@ impl OwnMessages {
     }
 
     /// Whether the client has published this message.
-    pub(crate) fn contains(&self, instance: Instance, seq: u64) -> bool {
+    pub fn contains(&self, instance: Instance, seq: u64) -> bool {
         let Some(ranges) = self.ranges.get(instance.index()) else {
             return false;
         };
@@ -47,9 +44,11 @@ impl OwnMessages {
 mod tests {
     use super::*;
 
+    const MAX_RANGES: usize = 100;
+
     #[test]
     fn only_recorded_messages_are_contained() {
-        let mut own = OwnMessages::default();
+        let mut own = OwnMessages::<MAX_RANGES>::default();
         let recorded = [1, 2, 3, 7, 9, 10, 400];
         for seq in recorded {
             own.record(Instance::Events, seq);
@@ -62,7 +61,7 @@ mod tests {
 
     #[test]
     fn the_oldest_ranges_are_dropped() {
-        let mut own = OwnMessages::default();
+        let mut own = OwnMessages::<MAX_RANGES>::default();
         for seq in 0..=MAX_RANGES as u64 {
             own.record(Instance::Events, seq * 2);
         }
