@@ -28,6 +28,12 @@ const SERVICE_DATA: &str = "/var/lib/bellwether";
 pub(crate) const SHIPPER_UNIT: &str = "bellwether-journal.service";
 /// Default of `copy_timeout_ms` under systemd, which gives a stopping node as much time as the node asks for.
 const SERVICE_COPY_TIMEOUT_MS: u64 = 300_000;
+/// The defaults of a throw-away node: it takes free ports, and watches nothing of its host.
+const THROWAWAY: &str = "name = 'test'
+log = 'error'
+http = '127.0.0.1:0'
+nats = '127.0.0.1:0'
+reporters = { health = false, mounts = false, units = false }";
 
 /// The sources of a node's configuration: flags, which override the environment, which overrides the file. Only the
 /// merged result is validated.
@@ -37,6 +43,8 @@ pub(crate) struct Settings {
     flags: Layer,
     /// Whether the service's file is used because no other file is named.
     is_of_service: bool,
+    /// The data directory of a throw-away node.
+    pub(crate) throwaway: Option<PathBuf>,
 }
 
 /// Each flag is defined with the key that it sets.
@@ -98,7 +106,7 @@ impl FromArgMatches for Settings {
         Ok(Self {
             config: matches.get_one("config").cloned(),
             flags: flags.as_flags(),
-            is_of_service: false,
+            ..Self::default()
         })
     }
 
@@ -127,7 +135,7 @@ impl Settings {
         let settings = Self {
             config,
             flags: flags.as_flags(),
-            is_of_service: false,
+            ..Self::default()
         };
         match settings.layer() {
             // The secret may belong to another cluster than the service's.
@@ -189,9 +197,11 @@ impl Settings {
 
     /// The configuration file.
     pub(crate) fn file(&self) -> Option<PathBuf> {
-        self.config
-            .clone()
-            .or_else(|| variable("BELLWETHER_CONFIG").map(PathBuf::from))
+        self.config.clone().or_else(|| {
+            variable("BELLWETHER_CONFIG")
+                .filter(|_| self.throwaway.is_none())
+                .map(PathBuf::from)
+        })
     }
 
     /// Merges all three, without validating the result.
@@ -201,6 +211,13 @@ impl Settings {
             Some(path) => Layer::read(path).map_err(Failure::usage)?,
             None => Layer::default(),
         };
+        // The environment is meant for other nodes: its secret and its seeds would put a test into a real mesh.
+        if let Some(folder) = &self.throwaway {
+            let defaults = Layer::from_toml(THROWAWAY, Path::new("--throwaway")).map_err(Failure::usage)?;
+            let mut flags = self.flags.clone();
+            flags.data_dir = Some(folder.clone());
+            return Ok(flags.over(file).over(defaults));
+        }
         let environment = Layer::from_environment(std::env::vars_os()).map_err(Failure::usage)?;
         let mut layer = self.flags.clone().over(environment).over(file);
         let is_in_unit = is_in_unit();

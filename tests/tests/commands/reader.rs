@@ -277,12 +277,14 @@ impl<'a> Reader<'a> {
     /// Replaces addresses, files and placeholders of the pages by those of this test.
     fn localise(&self, text: &str) -> String {
         let (node, folder) = (self.node.url(), self.folder.display());
-        let replacements: [(&str, &str); 13] = [
+        let replacements: [(&str, &str); 14] = [
             ("http://127.0.0.1:7480", &node),
             (" /var/", &format!(" {folder}/var/")),
             ("/etc/bellwether/", &format!("{folder}/etc/bellwether/")),
             // The whole log, without waiting for more.
             ("tail -F", "cat"),
+            // Only `start` has this option. With two spaces, the next replacement leaves it alone.
+            ("bellwether start --throwaway", "bellwether  start --throwaway"),
             // It has the same options, and other hosts are not needed for it.
             ("bellwether start", "bellwether config check"),
             ("NEW-ID", "5d41402abc4b2a76"),

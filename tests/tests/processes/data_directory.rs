@@ -104,3 +104,32 @@ async fn one_process_uses_a_data_directory() {
     a.kill().await;
     lab.node("a").start().await;
 }
+
+#[tokio::test]
+async fn a_throwaway_node_ignores_its_environment_ends_with_its_parent_and_leaves_no_files() {
+    use bellwether_tests::Client;
+    use bellwether_tests::deadline::{patiently, under_load};
+    use bellwether_tests::program::{shell, spawn};
+    use tokio::io::{AsyncBufReadExt, BufReader};
+
+    let lab = Lab::default();
+    let folder = lab.folder().join("empty");
+    fs::create_dir(&folder).unwrap();
+    let mut command = shell("bellwether start --throwaway; exit");
+    command.envs(["HOME", "TMPDIR", "XDG_STATE_HOME", "BELLWETHER_CONFIG"].map(|name| (name, &folder)));
+    let mut parent = spawn(command.env("SECRET_KEY_BASE", lab.secret()).current_dir(&folder));
+    let mut lines = BufReader::new(parent.stdout.take().unwrap()).lines();
+    let line = under_load("its addresses", lines.next_line()).await.unwrap().unwrap();
+    let addresses: Value = serde_json::from_str(&line).unwrap();
+    assert!(addresses["nats"].is_string() && addresses["mesh"].is_null(), "{line}");
+    let http = addresses["http"].as_str().unwrap().trim_start_matches("http://");
+    let mut client = Client::connect(http.parse().unwrap()).await;
+    client.publish("audit", "t", "on disk").await;
+    let series = client.get("/v1/series").await.body;
+    assert!(!series.contains("bellwether.memory_percent"), "{series}");
+    assert_eq!(folder.read_dir().unwrap().count(), 1);
+
+    parent.kill().await.unwrap();
+    assert_eq!(under_load("its end", lines.next_line()).await.unwrap(), None);
+    patiently("its data is gone", async || folder.read_dir().unwrap().count() == 0).await;
+}

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use bellwether_tests::deadline::until;
+use bellwether_tests::program::{Finished, shell};
 use bellwether_tests::{Lab, Process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
@@ -46,6 +48,32 @@ async fn a_client_generated_for_typescript_compiles_reports_and_refuses_wrong_on
     .await;
     let mut report = Running::start(Command::new("node").arg(lab.folder().join("report.mjs")));
     report.until("id: 'health/a/", 1).await;
+}
+
+#[tokio::test]
+async fn the_fixtures_start_a_node_that_leaves_no_files() {
+    let lab = Lab::default();
+    save(&lab, &[], ("python", "In tests"), "test_shop.py");
+    save(&lab, &[], ("javascript", "In tests"), "shop.test.mjs");
+    let (python, temporary) = (installed().join("python/bin/python"), lab.folder().join("temporary"));
+    std::fs::create_dir(&temporary).unwrap();
+    for line in [
+        &format!("'{}' -m pytest test_shop.py", python.display()),
+        "node --test shop.test.mjs",
+    ] {
+        let mut command = shell(line);
+        let finished = Finished::of(command.current_dir(lab.folder()).env("TMPDIR", &temporary)).await;
+        assert!(
+            finished.code == Some(0) && finished.stdout.contains("pass"),
+            "{}{}",
+            finished.stdout,
+            finished.stderr
+        );
+        until("the node has removed its data", || {
+            temporary.read_dir().unwrap().count() == 0
+        })
+        .await;
+    }
 }
 
 /// The first code below a heading of a page.

@@ -15,6 +15,7 @@ mod stopping;
 mod team;
 
 use std::convert::Infallible;
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -26,6 +27,9 @@ use bellwether_gateway::{Control, ControlRequest, Stop};
 use bellwether_outside::Endpoints;
 use bellwether_store::{OsDisk, layout};
 use clap::Args;
+use rustix::process::getppid;
+use serde_json::{Value, json};
+use tempfile::TempDir;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -62,6 +66,9 @@ const PORT_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Name for clients as the origin of a request in log lines.
 const CLIENT: &str = "a client";
+/// Why a throw-away node stops, and the interval at which it looks for that. Only Linux could send a signal.
+const PARENT: &str = "the end of the parent process";
+const PARENT_EVERY: Duration = Duration::from_millis(100);
 /// Interval between checks whether the certificate or a token expires soon.
 const EXPIRIES_EVERY: Duration = Duration::from_secs(5);
 /// Interval at which freed memory is returned to the system.
@@ -75,14 +82,20 @@ const CUT_SHORT: &str = "stopped before a copy was complete";
 /// Run a node until SIGTERM or Ctrl-C
 #[derive(Debug, Args)]
 pub(crate) struct Start {
+    /// For tests: take free ports, print them as JSON when ready, end with the parent process, and leave no files
+    #[arg(long, conflicts_with = "data_dir")]
+    throwaway: bool,
     #[command(flatten)]
     settings: Settings,
 }
 
 impl Start {
     /// Runs the node on this thread and its listeners on another, so that busy clients never delay gossip.
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(mut self) -> Result<(), Failure> {
         bellwether_heap::fix_limits();
+        let folder = self.throwaway.then(|| TempDir::with_prefix("bellwether-test-"));
+        let folder = folder.transpose().context("cannot create a temporary directory")?;
+        self.settings.throwaway = folder.as_ref().map(|folder| folder.path().to_owned());
         stderr::write_in_background()?;
         let Some(Resolved { config, signals }) = names::resolve(&self.settings)? else {
             return Ok(());
@@ -94,7 +107,8 @@ impl Start {
         }
         raise_file_limit();
         // Bind the listeners first, so that a node that cannot serve clients never appears in the mesh.
-        let bound = Bound::new(&config, Systemd::from_environment())?;
+        let systemd = (!self.throwaway).then(Systemd::from_environment);
+        let bound = Bound::new(&config, systemd.unwrap_or_default())?;
         let traces = Traces::start(&config);
         let outcome = runtime::block_on(async {
             let signals = signals.map_or_else(StopSignals::new, Ok)?;
@@ -222,9 +236,9 @@ async fn run_epoch(
     let systemd = stopping.systemd.clone();
     let team_url = config.team_url.clone();
     log_addresses(&node, &listeners, &config);
-    if are_insecure(&config) {
-        tracing::warn!("`insecure_doors` is set: clients on other hosts are served without TLS or an `[access]` table");
-    }
+    let mesh = node.listen_addr();
+    let addresses =
+        json!({"http": listeners.http(), "nats": listeners.nats(), "socket": listeners.socket(), "mesh": mesh});
     log_warnings(&config);
     let data_dir = config.data_directory();
     tokio::task::spawn_blocking(move || log_misplaced(&data_dir));
@@ -250,6 +264,7 @@ async fn run_epoch(
         signal = signals.next() => StopReason::Requested(signal, Stop::Drain),
         mode = process_requests(&mut requests, hangups, &mut reloader) => StopReason::Requested(CLIENT, mode),
         () = node.stop_requested() => StopReason::Requested(CLIENT, Stop::Drain),
+        () = serve_parent(&node, addresses), if settings.throwaway.is_some() => StopReason::Requested(PARENT, Stop::Leave),
         reason = node.failed() => StopReason::NodeFailed(reason),
         reason = ListenersThread::failed(listeners.as_mut()) => StopReason::ListenersFailed(reason),
         never = refusals::watch(&access, &node) => match never {},
@@ -387,6 +402,25 @@ async fn notify_ready(node: &Node, systemd: &Systemd) -> Infallible {
     std::future::pending().await
 }
 
+/// Prints the addresses of a throw-away node once it is ready. Returns when the parent process has ended.
+async fn serve_parent(node: &Node, addresses: Value) {
+    let (parent, mut unprinted) = (getppid(), Some(addresses));
+    while getppid() == parent {
+        if let Some(line) = unprinted.take_if(|_| node.readiness().ready)
+            && writeln!(std::io::stdout(), "{line}").is_err()
+        {
+            // The parent had ended before it was known.
+            return;
+        }
+        sleep(if unprinted.is_some() {
+            READINESS_EVERY
+        } else {
+            PARENT_EVERY
+        })
+        .await;
+    }
+}
+
 /// Logs the settings that are valid but may be a mistake.
 fn log_warnings(config: &Config) {
     for warning in config.warnings() {
@@ -414,4 +448,7 @@ fn log_addresses(node: &Node, listeners: &Listeners, config: &Config) {
     team_url = config.team_url.as_ref().map(ToString::to_string),
             "started"
         );
+    if are_insecure(config) {
+        tracing::warn!("`insecure_doors` is set: clients on other hosts are served without TLS or an `[access]` table");
+    }
 }
