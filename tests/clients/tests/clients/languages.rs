@@ -1,6 +1,7 @@
 //! Runs the programs of the manual's pages for each language as they are printed, with other ports.
 
 mod in_rust;
+mod recipes;
 mod report;
 mod shop;
 mod signups;
@@ -62,6 +63,8 @@ async fn the_fixtures_start_a_node_that_leaves_no_files() {
         "node --test shop.test.mjs",
     ] {
         let mut command = shell(line);
+        // The plug-ins of other installed packages take seconds to load.
+        command.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
         let finished = Finished::of(command.current_dir(lab.folder()).env("TMPDIR", &temporary)).await;
         assert!(
             finished.code == Some(0) && finished.stdout.contains("pass"),
@@ -88,7 +91,9 @@ fn code((language, heading): (&str, &str)) -> String {
 pub(crate) fn save(lab: &Lab, nodes: &[Process], section: (&str, &str), file: &str) -> PathBuf {
     let mut code = code(section);
     for (index, node) in nodes.iter().enumerate() {
-        code = code.replace(&format!("127.0.0.1:{}\"", 4222 + index), &format!("{}\"", node.nats()));
+        if code.contains("nats") {
+            code = code.replace(&format!("127.0.0.1:{}\"", 4222 + index), &format!("{}\"", node.nats()));
+        }
         code = code.replace(&format!("127.0.0.1:{}\"", 7480 + index), &format!("{}\"", node.http()));
     }
     let modules = lab.folder().join("node_modules");

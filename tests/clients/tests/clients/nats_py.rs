@@ -45,6 +45,8 @@ async fn the_examples_of_the_page_work() {
         format!("{begin}{lines}{end}")
     };
     let mut examples = vec![whole.to_owned(), in_program(jetstream)];
+    // The other recipes are whole programs.
+    let with_streams = with_streams.filter(|example| example.contains("client.jetstream()"));
     examples.extend(with_streams.map(in_program));
     assert_eq!(examples.len(), 5);
     for example in examples {
