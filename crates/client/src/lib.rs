@@ -31,7 +31,7 @@
 //! | task | see |
 //! | --- | --- |
 //! | connect, with a token and certificates | [`Client::connect`], [`Client::options`] |
-//! | publish | [`Client::publish`], [`Client::publish_typed`]; many messages at once: [`Client::publish_batch`] |
+//! | publish | [`Client::publish`], [`Client::publish_json`], [`Client::publish_typed`]; many messages at once: [`Client::publish_batch`] |
 //! | wait for capacity and confirmations | [`Client::publish_assured`] |
 //! | publish later, cancel | [`Client::publish_later`], [`Client::later`], [`Client::cancel_later`] |
 //! | subscribe, resume | [`Client::subscribe`], [`Subscription::cursor`] |

@@ -1,5 +1,6 @@
 //! Publishes one message with one request.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::num::NonZeroU16;
 
@@ -7,7 +8,7 @@ use bellwether_message::views::PeerOutcome;
 use bellwether_message::{DEFAULT_EVENT, Draft, DraftError, HeadersView, Instance, MessageId, NodeId, Topic};
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::assurance::Assurance;
@@ -110,6 +111,21 @@ impl Client {
     pub async fn publish(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
         let published = self.publish_assured(instance, draft, &Assurance::default()).await?;
         Ok(published.id)
+    }
+
+    /// [Publishes](Self::publish) a value as JSON. For headers and further fields, use [`Draft::json_of`].
+    ///
+    /// # Errors
+    /// [`PublishError`], except [`Unconfirmed`](PublishError::Unconfirmed).
+    pub async fn publish_json(
+        &self,
+        instance: Instance,
+        topic: Topic,
+        event: impl Into<Cow<'static, str>>,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<MessageId, PublishError> {
+        let draft = Draft::new(topic, event).json_of(value)?;
+        self.publish(instance, &draft).await
     }
 
     /// Publishes a message, and waits as the [`Assurance`] asks: for capacity before, for confirmations by peers after.

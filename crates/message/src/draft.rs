@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use serde::Serialize;
+
 use crate::{ContentType, Headers, NodeId, Topic};
 
 /// Maximum payload size in bytes that a node can be configured to accept for publishing: 16 MiB.
@@ -75,6 +77,17 @@ impl Draft {
     #[must_use]
     pub fn json(self, text: impl Into<String>) -> Self {
         self.payload(ContentType::Json, text.into().into_bytes())
+    }
+
+    /// Sets the JSON of a value as the payload.
+    ///
+    /// # Errors
+    /// [`DraftError::NotJson`]
+    pub fn json_of(self, value: &(impl Serialize + ?Sized)) -> Result<Self, DraftError> {
+        let json = serde_json::to_vec(value).map_err(|err| DraftError::NotJson {
+            words: err.to_string().into(),
+        })?;
+        Ok(self.payload(ContentType::Json, json))
     }
 
     /// Sets a plain-text payload.
@@ -214,6 +227,12 @@ pub enum DraftError {
     ControlCharacter {
         /// Name of the field.
         field: &'static str,
+    },
+    /// The value for the payload cannot be written as JSON, such as a map whose keys are lists.
+    #[error("the payload cannot be written as JSON: {words}")]
+    NotJson {
+        /// The reason.
+        words: Box<str>,
     },
 }
 

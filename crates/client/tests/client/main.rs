@@ -3,6 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod cutting_proxy;
+#[expect(dead_code, reason = "its `main` reads the arguments")]
+#[path = "../../examples/connected.rs"]
+mod example;
 mod script;
 mod test_mesh;
 

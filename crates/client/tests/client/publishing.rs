@@ -341,3 +341,17 @@ async fn published_messages_arrive_unchanged_and_peers_confirm_them() {
         "{err}"
     );
 }
+
+#[tokio::test]
+async fn the_example_runs_and_a_value_without_json_is_refused() {
+    let mesh = TestMesh::new();
+    let node = mesh.start("a", &[]).await;
+    let client = node.client().await;
+    soon(crate::example::order(&client.node().to_string())).await.unwrap();
+    let (topic, value) = (draft("t", "").topic, std::collections::BTreeMap::from([((1, 2), 3)]));
+    let refused = client
+        .publish_json(Instance::Events, topic, "e", &value)
+        .await
+        .unwrap_err();
+    assert!(refused.to_string().contains("key must be a string"), "{refused}");
+}

@@ -60,6 +60,20 @@ impl Node {
         }
     }
 
+    /// [Publishes](Self::publish) a value as JSON. For headers and further fields, use [`Draft::json_of`].
+    ///
+    /// # Errors
+    /// [`PublishError`]; nothing was published.
+    pub fn publish_json(
+        &self,
+        instance: Instance,
+        topic: bellwether_message::Topic,
+        event: impl Into<Cow<'static, str>>,
+        value: &(impl serde::Serialize + ?Sized),
+    ) -> Result<MessageId, PublishError> {
+        self.publish(instance, &Draft::new(topic, event).json_of(value)?)
+    }
+
     /// Publishes a message once, although its publisher may have to try again because it has lost the answer. Otherwise
     /// like [`publish`](Self::publish).
     ///

@@ -8,6 +8,8 @@ mod consumers;
 mod copies;
 mod emitters;
 mod event_types;
+#[path = "../../examples/embedded.rs"]
+mod example;
 mod first_version;
 mod integration;
 mod keys;

@@ -250,3 +250,8 @@ async fn a_node_that_has_stopped_does_not_search_elsewhere() {
     let refused = soon("a refusal", searching).await;
     assert!(matches!(refused, Err(PublishError::Closed)), "{refused:?}");
 }
+
+#[test]
+fn the_example_runs() {
+    crate::example::main().unwrap();
+}
