@@ -294,43 +294,52 @@ async fn messages_that_are_never_finished_stay_within_the_budget() {
     }
 }
 
-#[tokio::test]
-async fn readers_of_jetstream_that_stall_stay_within_the_budget() {
+/// Each client sends this request to JetStream, about a stream of 5 MB, and reads nothing.
+async fn stall_at_jetstream(clients: usize, subject: &str, body: &str) {
     let server = server().await;
     let stream = r#"STREAM.CREATE.JS {"name":"JS","subjects":["js.*"],"allow_direct":true}"#;
     let message = |nth| format!("js.{nth} {}", "x".repeat(LARGE_BYTES / 10));
     server
         .prepare([stream.to_owned()].into_iter().chain((0..100).map(message)))
         .await;
-    let requests = [
-        ("DIRECT.GET.JS", r#"{"seq":1,"batch":100}"#),
-        (
-            "CONSUMER.CREATE.JS",
-            r#"{"config":{"ack_policy":"none","deliver_subject":"to.USER"}}"#,
-        ),
-    ];
-    for (subject, body) in requests {
-        let (peak, _crowd) = peak_of(async {
-            let mut crowd = Vec::new();
-            for user in 0..CLIENTS {
-                let (mut client, body) = (
-                    subscriber(&server, "NATS", user).await,
-                    body.replace("USER", &user.to_string()),
-                );
-                let request = format!(
-                    "SUB to.{user} 2\r\nPUB $JS.API.{subject} to.{user} {}\r\n{body}\r\n",
-                    body.len()
-                );
-                client.send(request.as_bytes()).await;
-                crowd.push(client);
-            }
-            settled().await;
-            crowd
-        })
-        .await;
-        println!("{subject}: {} MiB", peak / MIB);
-        assert!((BUDGET / 2..=BOUND).contains(&peak), "{subject}: {} MiB", peak / MIB);
-    }
+    let (peak, _crowd) = peak_of(async {
+        let mut crowd = Vec::new();
+        for user in 0..clients {
+            let mut client = subscriber(&server, "NATS", user).await;
+            let body = body.replace("USER", &user.to_string());
+            let request = format!(
+                "SUB to.{user} 2\r\nPUB $JS.API.{subject} to.{user} {}\r\n{body}\r\n",
+                body.len()
+            );
+            client.send(request.as_bytes()).await;
+            crowd.push(client);
+        }
+        let memory = server.node.client_memory();
+        patiently("some have to make room", async || memory.closed.value() > 0).await;
+        settled().await;
+        crowd
+    })
+    .await;
+    println!("{} MiB", peak / MIB);
+    assert!(peak <= BOUND, "{} MiB", peak / MIB);
+}
+
+#[tokio::test]
+async fn gets_of_jetstream_that_stall_stay_within_the_budget() {
+    stall_at_jetstream(CLIENTS, "DIRECT.GET.JS", r#"{"seq":1,"batch":100}"#).await;
+}
+
+#[tokio::test]
+async fn ordered_consumers_that_stall_stay_within_the_budget() {
+    let body = r#"{"config":{"ack_policy":"none","deliver_subject":"to.USER","num_replicas":1,"mem_storage":true}}"#;
+    stall_at_jetstream(CLIENTS, "CONSUMER.CREATE.JS", body).await;
+}
+
+/// To create a thousand groups takes minutes beside other tests. Without a bound, these take 1 GB.
+#[tokio::test]
+async fn consumers_that_are_work_groups_and_stall_stay_within_the_budget() {
+    let body = r#"{"config":{"ack_policy":"none","deliver_subject":"to.USER"}}"#;
+    stall_at_jetstream(CLIENTS / 4, "CONSUMER.CREATE.JS", body).await;
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ pub use self::dead_letters::Dead;
 pub use self::ends::{JobEnd, MAX_KNOWN_DEAD, MessageOutcome, Withdrawn};
 pub use self::handing_out::{HandedOut, JobRef};
 pub use self::outcomes::Outcome;
+pub(crate) use self::reading::Room;
 pub use self::removing::{Removal, Removals};
 use crate::rules::ahead::Ahead;
 use crate::rules::done_before::DoneBefore;
@@ -94,8 +95,9 @@ pub struct Dispatcher {
     delayed: usize,
     /// Number of jobs that are handed out and have a [`removal`](Job::removal).
     dismissed: usize,
-    /// Size in bytes of all messages in memory.
+    /// Size in bytes of all messages in memory, and of the message that was read last.
     bytes: usize,
+    last_bytes: usize,
     /// Memory for messages that were read from among many others.
     own: Segment,
     /// Matching messages that are not read yet.
@@ -207,6 +209,7 @@ impl Dispatcher {
             delayed: 0,
             dismissed: 0,
             bytes: 0,
+            last_bytes: 0,
             own: Segment::default(),
             ahead: Ahead::default(),
             counts: GroupFigures::default(),

@@ -21,6 +21,18 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Messages share memory with their neighbours. If fewer than this, or less than half, of the messages that were read
 /// together are taken, they are copied: they would keep much more alive than their own size.
 const DENSE: usize = 16;
+/// Size in bytes of one read while memory is short.
+const SHORT_READ_BYTES: usize = 64 * 1024;
+
+/// How much memory the groups of a node leave together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Room {
+    Ample,
+    /// Groups read only what their workers take at once.
+    Short,
+    /// Also, a group that would exceed these bytes waits for the jobs that it has handed out.
+    Share(usize),
+}
 
 impl Dispatcher {
     /// Number of messages that may be read now.
@@ -41,6 +53,23 @@ impl Dispatcher {
     pub fn wants_messages(&self) -> bool {
         let capacity = self.capacity();
         capacity >= MAX_WAITING / 4 || (capacity > 0 && self.ready.is_empty())
+    }
+
+    /// Number of messages to read, if it is [time](Self::wants_messages) for that and there is room. Only a group with jobs to hand
+    /// out or to be answered waits for room, so it needs no wake-up by others.
+    pub(crate) fn to_read(&self, room: Room) -> Option<usize> {
+        let most = match room {
+            Room::Ample => usize::MAX,
+            _ if !self.ready.is_empty() => return None,
+            Room::Share(share) if self.handed_out > 0 && self.bytes + self.last_bytes > share => return None,
+            _ => SHORT_READ_BYTES.checked_div(self.last_bytes).unwrap_or_default().max(1),
+        };
+        self.wants_messages().then(|| self.capacity().min(most))
+    }
+
+    /// Size in bytes of all messages in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The first place from `place` on whose message has to be read.
@@ -211,7 +240,8 @@ impl Dispatcher {
         let (deliveries, pause) = before
             .as_ref()
             .map_or((0, None), |before| (before.deliveries, before.pause));
-        self.bytes += envelope.cost();
+        self.last_bytes = envelope.cost();
+        self.bytes += self.last_bytes;
         let own = envelope.source().clone();
         let job = Job {
             envelope,

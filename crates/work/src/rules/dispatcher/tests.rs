@@ -324,6 +324,19 @@ fn fewer_messages_are_read_ahead_if_they_are_large() {
     }
 }
 
+#[test]
+fn without_room_a_group_waits_only_for_its_own_jobs() {
+    let (mut feed, mut dispatcher) = (Feed::new(), dispatcher(None));
+    let to_read = |dispatcher: &Dispatcher| [Room::Short, Room::Share(100)].map(|room| dispatcher.to_read(room));
+    assert_eq!(to_read(&dispatcher), [Some(1); 2]);
+    let draft = Draft::new(Topic::new("jobs:1").unwrap(), "e").text("x".repeat(20_000));
+    dispatcher.on_read(&[feed.seal(&draft)], NOW);
+    assert_eq!(to_read(&dispatcher), [None; 2]);
+    assert_eq!(dispatcher.to_read(Room::Ample), Some(MAX_WAITING / 2 - 1));
+    assert_eq!(hand_out(&mut dispatcher, "b").len(), 1);
+    assert_eq!(to_read(&dispatcher), [Some(3), None]);
+}
+
 /// A message that is not copied keeps the memory of all that were published with it.
 #[test]
 fn few_messages_of_many_are_copied() {

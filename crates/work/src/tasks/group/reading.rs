@@ -10,13 +10,15 @@ use bellwether_streams::StreamWatch;
 use tokio::time::sleep;
 
 use super::{Group, State};
-use crate::rules::dispatcher::{Dead, Start};
+use crate::rules::dispatcher::{Dead, Room, Start};
 use crate::rules::{DEAD_LETTERS, original_topic};
 use crate::tasks::SendAgainError;
 use crate::tasks::feed::Part;
 
 /// Shortest pause between two log records about deleted messages.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// What a read counts for until it is over: a page of a stream.
+const LARGEST_READ_BYTES: usize = 4 * 1024 * 1024;
 
 /// The condition for which a group's task waits.
 #[derive(Debug, Clone, Copy)]
@@ -58,10 +60,17 @@ impl Group {
             state.dispatcher.tick(now);
             state.pool.tick(now);
             let dead: Vec<Dead> = std::iter::from_fn(|| state.dispatcher.take_dead()).collect();
-            match state.dispatcher.wants_messages() {
+            let room = state.memory.room(state.dispatcher.bytes());
+            match state.dispatcher.to_read(room) {
                 _ if !dead.is_empty() => Task::Bury(dead),
-                true => Task::Read(state.dispatcher.capacity()),
-                false => Task::Rest,
+                Some(count) => {
+                    // Many groups may begin to read at once.
+                    if room == Room::Ample {
+                        state.memory.set(state.dispatcher.bytes() + LARGEST_READ_BYTES);
+                    }
+                    Task::Read(count)
+                }
+                None => Task::Rest,
             }
         })
     }
@@ -140,7 +149,7 @@ impl Group {
         state.resting = Some(Rest { until, is_behind });
         let dispatcher = &state.dispatcher;
         let has_work = state.is_deleted || state.start.is_some() || dispatcher.has_dead() || dispatcher.has_finished();
-        if has_work || (is_behind && state.dispatcher.wants_messages()) {
+        if state.wants_messages() && is_behind || has_work {
             state.resting = None;
         }
         state.resting
@@ -302,6 +311,12 @@ impl State {
         due.into_iter().flatten().min()
     }
 
+    /// Whether the group is to read on. Also counts the memory that it holds now.
+    fn wants_messages(&mut self) -> bool {
+        let room = self.memory.room(self.dispatcher.bytes());
+        self.dispatcher.to_read(room).is_some()
+    }
+
     /// Whether the group's task has to be woken.
     pub(super) fn wakes_task(&mut self) -> bool {
         let Some(Rest { until, is_behind }) = self.resting else {
@@ -310,7 +325,7 @@ impl State {
         let due = self.next_due();
         let is_earlier = due.is_some_and(|due| until.is_none_or(|until| due < until));
         let has_results = self.dispatcher.has_dead() || self.dispatcher.has_finished();
-        let wakes = is_earlier || has_results || (is_behind && self.dispatcher.wants_messages());
+        let wakes = self.wants_messages() && is_behind || is_earlier || has_results;
         if wakes {
             self.resting = None;
         }
