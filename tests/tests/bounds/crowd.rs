@@ -367,3 +367,13 @@ async fn replays_of_another_node_that_stall_stay_within_the_budget() {
     println!("{} MiB", peak / MIB);
     assert!(peak <= BOUND, "{} MiB", peak / MIB);
 }
+
+#[tokio::test]
+async fn without_room_a_program_is_refused_and_the_command_line_is_answered() {
+    let server = server().await;
+    server.node.client_memory().add_output(BUDGET);
+    for (agent, status) in [("bellwether/1 alerts", 200), ("curl/8", 503)] {
+        let request = head(&server, "GET /v1/alerts", &format!("user-agent: {agent}\r\n"));
+        assert_eq!(stall(server.http, &request).await.status().await, status, "{agent}");
+    }
+}

@@ -153,8 +153,12 @@ pub(crate) fn is_from_operator(uri: &Uri, headers: &HeaderMap) -> bool {
     let is_result =
         path.ends_with("/outcome") || ((path.starts_with("/v1/processes/") || path == "/v1/subsystems") && waits(uri));
     let is_message_path = is_result || MESSAGE_PATHS.iter().any(|beginning| path.starts_with(beginning));
+    !is_message_path || is_from_command_line(headers)
+}
+
+pub(crate) fn is_from_command_line(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
-    !is_message_path || agent.starts_with(COMMAND_LINE.as_bytes())
+    agent.starts_with(COMMAND_LINE.as_bytes())
 }
 
 fn waits(uri: &Uri) -> bool {

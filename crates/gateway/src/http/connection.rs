@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use crate::http::client::is_from_operator;
+use crate::http::client::{is_from_command_line, is_from_operator};
 use crate::http::lingering::{self, LentStream};
 use crate::http::listener::AcceptedConnection;
 use crate::http::output::{Answers, needed_mib};
@@ -123,6 +123,8 @@ async fn serve_requests(
             true => admit_subscriber(&answers.node),
             false => Ok(()),
         };
+        // An operator has to see why the node has no room.
+        let needed_mib = needed_mib.filter(|mib| *mib > 0 || stays || !is_from_command_line(request.headers()));
         has_subscribed.store(request.uri().path() == "/v1/subscribe", Ordering::Relaxed);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(handover.clone());
