@@ -174,7 +174,8 @@ impl KnownMembers {
             let turns = match entry.member.has_left {
                 _ if is_alone || entry.member.zone.is_some() => 1,
                 true => left,
-                false => missing,
+                // Jitter shortens each delay by a quarter on average, and many dials leave little to chance.
+                false => missing + missing / 4,
             };
             entry.is_due(is_alone, u32::try_from(turns).unwrap_or(u32::MAX), now) && is_sought(&entry.member)
         };
