@@ -62,7 +62,9 @@ async fn readers_that_are_not_read_wait_and_idle_readers_hold_up_no_other() {
     let server = server().await;
     let mut client = NatsClient::connect(server.nats, &owner()).await;
     for nth in 0..READERS {
-        let config = format!(r#"{{"name":"r{nth}","ack_policy":"none","inactive_threshold":600000000000}}"#);
+        // Without the marks of an ordered consumer, it would be a work group.
+        let marks = r#""num_replicas":1,"mem_storage":true,"inactive_threshold":300000000000"#;
+        let config = format!(r#"{{"name":"r{nth}","ack_policy":"none",{marks}}}"#);
         let created = client
             .ask(&format!(r#"CONSUMER.CREATE.JS.r{nth} {{"config":{config}}}"#))
             .await;
