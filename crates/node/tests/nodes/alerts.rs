@@ -234,8 +234,7 @@ async fn an_alert_is_known_although_all_nodes_had_ended() {
     .await;
     a.shutdown().await;
     let a = start().await.unwrap();
-    let is_known = || a.alerts().open().iter().any(|alert| alert.key.starts_with("disk_lost"));
-    until("it is known", is_known).await;
+    assert!(a.alerts().is_raised("disk_lost:a"));
 }
 
 #[tokio::test]

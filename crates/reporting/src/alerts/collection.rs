@@ -28,17 +28,26 @@ const READ_BACK: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often alerts are checked for expiry and escalation.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Collects the alerts of the mesh, from when the integration is first enabled.
-pub(crate) async fn run(node: AlertsPart) {
-    node.integration.until_enabled().await;
+/// Returns the task that collects the alerts of the mesh, from when the integration is first enabled. If it is enabled
+/// already, the stored alerts are read before this returns, so that the node's first answer has them.
+pub(crate) fn run(node: AlertsPart) -> impl Future<Output = ()> {
     let mut file = AlertsFile::new(&node.data_dir, node.disk_health.clone());
-    node.state.learn(file.read().await);
-    let mut escalations = Escalations::default();
-    loop {
-        collect_alerts(&node, &mut file, &mut escalations).await;
-        // Either the node is stopping, or the subscription was ended because it was read too slowly. Messages that are
-        // still kept are read again.
-        tokio::time::sleep(RESUBSCRIBE_AFTER).await;
+    let is_enabled = node.integration.was_enabled();
+    if is_enabled {
+        node.state.learn(file.read_now());
+    }
+    async move {
+        if !is_enabled {
+            node.integration.until_enabled().await;
+            node.state.learn(file.read().await);
+        }
+        let mut escalations = Escalations::default();
+        loop {
+            collect_alerts(&node, &mut file, &mut escalations).await;
+            // Either the node is stopping, or the subscription was ended because it was read too slowly. Messages that are
+            // still kept are read again.
+            tokio::time::sleep(RESUBSCRIBE_AFTER).await;
+        }
     }
 }
 

@@ -51,6 +51,11 @@ impl AlertsFile {
         spawn_blocking(move || read(&file)).await.unwrap_or_default()
     }
 
+    /// Reads the records of an earlier epoch on this thread, while the node starts.
+    pub(crate) fn read_now(&self) -> Vec<SharedRecord> {
+        read(&self.file)
+    }
+
     /// Writes the records if they have changed, unless the last write was a short time ago.
     pub(crate) async fn write_if_changed(&mut self, state: &AlertsState) {
         if self.writing.as_ref().is_some_and(|writing| !writing.is_finished()) {

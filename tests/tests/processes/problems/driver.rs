@@ -76,12 +76,6 @@ impl Shown {
         for reporter in self.reporters(stage) {
             stage.restart(reporter).await;
         }
-        // If the witness was among them, it answers a moment before it has read its alerts.
-        stage
-            .until(WITNESS, "/v1/alerts?state=all", |listed| {
-                listed.as_array().unwrap().len() >= self.alerts.len()
-            })
-            .await;
         expect_unchanged(stage, &self.alerts, THREE_CHECKS, "a restart").await;
         self.expect_in_views(stage, Some(PERSON)).await;
         self.note("still shown after a restart");
