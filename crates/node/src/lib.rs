@@ -85,6 +85,8 @@ pub use self::durable::backup;
 pub use self::durable::{processes, streams, work};
 #[doc(hidden)]
 pub use self::messaging::known_members::remembered_members;
+#[doc(hidden)]
+pub use self::messaging::presence;
 #[doc(inline)]
 pub use self::messaging::publishing::Confirmed;
 pub use self::messaging::stored_names::with_stored_name;

@@ -7,6 +7,7 @@ pub mod keys;
 pub(crate) mod known_members;
 pub mod later;
 pub(crate) mod members;
+pub mod presence;
 pub mod publishing;
 pub(crate) mod reach;
 pub(crate) mod readiness;
@@ -39,6 +40,7 @@ use self::clean_stops::CleanStops;
 use self::event_types::EventTypes;
 use self::known_members::MembersFile;
 use self::later::LaterMessages;
+use self::presence::Presence;
 use self::publishing::Elsewhere;
 use self::spans::Spans;
 use self::storage::Feeds;
@@ -76,6 +78,7 @@ pub(crate) struct Messaging {
     pub(crate) event_types: EventTypes,
     pub(crate) later: LaterMessages,
     elsewhere: Arc<Elsewhere>,
+    presence: Presence,
     pub(crate) witness: Witness,
 }
 

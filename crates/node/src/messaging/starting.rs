@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use super::later::Keeper;
 use super::witness::Requests;
 use super::{
-    CleanStops, Elsewhere, EventTypes, Feeds, LaterMessages, MembersFile, Messaging, Spans, Witness, epoch_file,
-    health_of_files, storage, stored_names,
+    CleanStops, Elsewhere, EventTypes, Feeds, LaterMessages, MembersFile, Messaging, Presence, Spans, Witness,
+    epoch_file, health_of_files, storage, stored_names,
 };
 use crate::directory_lock::DirectoryLock;
 use crate::host::Host;
@@ -84,6 +84,7 @@ impl Messaging {
         let (witness, requests) = Witness::new();
         let this = Self {
             event_types: EventTypes::open(disk, &data_dir, (&broker, mesh.as_ref()), &supervisor),
+            presence: Presence::new(Source::clone(broker.source()), mesh.clone(), supervisor.clone()),
             cluster: config.cluster.clone(),
             version: config.version,
             listen: config.listen,

@@ -1,0 +1,167 @@
+//! Rules: the clients of this node that are in rooms, and their latest changes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use bellwether_message::Source;
+
+use super::Full;
+use super::entry::{Data, Entry, Room};
+use super::questions::{Answer, Question};
+
+/// [Bytes](Entry::bytes) of this node's clients in one room: about 12,000 with little data. Further clients are refused.
+pub(super) const MAX_ROOM_BYTES: usize = 4 * 1024 * 1024;
+/// Bytes of this node's clients in all rooms. Further clients are refused.
+pub(super) const MAX_NODE_BYTES: usize = 32 * 1024 * 1024;
+/// Changes that are kept. A node that has missed more asks for its rooms again.
+pub(super) const MAX_CHANGES: usize = 16_384;
+/// An answer ends after the change or room with which it reaches this size. The asker then asks for the rest.
+const ANSWER_BYTES: usize = 1024 * 1024;
+
+#[derive(Debug)]
+pub(super) struct OwnClients {
+    origin: String,
+    rooms: BTreeMap<Room, OwnRoom>,
+    bytes: usize,
+    /// The number of changes so far. An entry has the number of the change that has added it.
+    version: u64,
+    /// The entries that the latest changes have added or removed.
+    changes: VecDeque<(Room, u64)>,
+    /// The entries whose connections have ended, by room, name and number, each with the time at which it leaves.
+    leavers: BTreeMap<(Room, String, u64), Duration>,
+    /// Whether a task calls [`remove_leavers`](Self::remove_leavers).
+    has_task: bool,
+}
+
+#[derive(Debug, Default)]
+struct OwnRoom {
+    entries: BTreeMap<u64, Entry>,
+    bytes: usize,
+}
+
+impl OwnClients {
+    pub(super) fn new(own: &Source) -> Self {
+        Self {
+            origin: format!("{}/{}", own.node, own.epoch),
+            rooms: BTreeMap::new(),
+            bytes: 0,
+            version: 0,
+            changes: VecDeque::new(),
+            leavers: BTreeMap::new(),
+            has_task: false,
+        }
+    }
+
+    /// Returns the number of the entry. It takes the place of a leaving entry of the same person, so a client that connects
+    /// again and again holds one place. With the same data, nothing changes for others.
+    pub(super) fn enter(&mut self, room: &Room, name: &str, Data(data): Data) -> Result<u64, Full> {
+        let key = |number| (room.clone(), name.to_owned(), number);
+        let leaver = self.leavers.range(key(0)..=key(u64::MAX)).next();
+        if let Some(number) = leaver.map(|((_, _, number), _)| *number) {
+            self.leavers.remove(&key(number));
+            if self.entry(room, number).is_some_and(|entry| entry.data == data) {
+                return Ok(number);
+            }
+            self.remove(room, number);
+        }
+        let number = self.version;
+        let entry = Entry {
+            name: name.to_owned(),
+            origin: self.origin.clone(),
+            number,
+            data,
+        };
+        if self.rooms.get(room).map_or(0, |own| own.bytes) + entry.bytes() > MAX_ROOM_BYTES {
+            return Err(Full::Room);
+        }
+        if self.bytes + entry.bytes() > MAX_NODE_BYTES {
+            return Err(Full::Node);
+        }
+        let own = self.rooms.entry(room.clone()).or_default();
+        own.bytes += entry.bytes();
+        self.bytes += entry.bytes();
+        own.entries.insert(number, entry);
+        self.note_change(room, number);
+        Ok(number)
+    }
+
+    /// Lets an entry leave at the time `until`. Returns whether the caller has to start the task that removes leavers.
+    pub(super) fn leave(&mut self, room: &Room, number: u64, until: Duration) -> bool {
+        if let Some(entry) = self.entry(room, number) {
+            self.leavers.insert((room.clone(), entry.name.clone(), number), until);
+        }
+        !std::mem::replace(&mut self.has_task, true)
+    }
+
+    /// Removes the entries whose time is over. Breaks if no more entries are leaving.
+    pub(super) fn remove_leavers(&mut self, now: Duration) -> ControlFlow<()> {
+        let due = Vec::from_iter(self.leavers.extract_if(.., |_, until| *until <= now));
+        for ((room, _, number), _) in due {
+            self.remove(&room, number);
+        }
+        self.has_task = !self.leavers.is_empty();
+        match self.has_task {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
+    }
+
+    /// A change has the present state of its entry, so it does no harm if the asker knows that from a whole room already.
+    pub(super) fn answer(&self, question: &Question) -> Answer {
+        let oldest = self.version - self.changes.len() as u64;
+        let since = question.since.filter(|since| (oldest..=self.version).contains(since));
+        let mut answer = Answer {
+            version: since.unwrap_or(self.version),
+            has_gap: since.is_none(),
+            ..Answer::default()
+        };
+        let mut bytes = 0;
+        for (room, number) in self.changes.range((answer.version - oldest) as usize..) {
+            if bytes >= ANSWER_BYTES {
+                break;
+            }
+            answer.version += 1;
+            if question.buckets.contains(&room.bucket()) {
+                let entry = self.entry(room, *number);
+                bytes += room.as_str().len() + entry.map_or(0, Entry::bytes);
+                answer.changes.push((room.clone(), *number, entry.cloned()));
+            }
+        }
+        // Rooms have a size of their own, so that a stream of changes cannot hold them up.
+        bytes = 0;
+        for room in &question.rooms {
+            if bytes >= ANSWER_BYTES {
+                break;
+            }
+            let own = self.rooms.get(room);
+            bytes += own.map_or(0, |own| own.bytes);
+            let entries = own.into_iter().flat_map(|own| own.entries.values().cloned());
+            answer.rooms.push((room.clone(), entries.collect()));
+        }
+        answer
+    }
+
+    fn entry(&self, room: &Room, number: u64) -> Option<&Entry> {
+        self.rooms.get(room)?.entries.get(&number)
+    }
+
+    fn remove(&mut self, room: &Room, number: u64) {
+        let Some(own) = self.rooms.get_mut(room) else { return };
+        let bytes = own.entries.remove(&number).map_or(0, |entry| entry.bytes());
+        own.bytes -= bytes;
+        self.bytes -= bytes;
+        if own.entries.is_empty() {
+            self.rooms.remove(room);
+        }
+        self.note_change(room, number);
+    }
+
+    fn note_change(&mut self, room: &Room, number: u64) {
+        if self.changes.len() == MAX_CHANGES {
+            self.changes.pop_front();
+        }
+        self.changes.push_back((room.clone(), number));
+        self.version += 1;
+    }
+}
