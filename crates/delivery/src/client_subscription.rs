@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bellwether::catalogue::severity::Severity;
+use bellwether::presence::Update;
 use bellwether::status::ZoneName;
 use bellwether::subscriptions::{ResumeToken, Search, SubscriptionScope};
 use bellwether::{Delivery, Instance, LiveReport, Node, NodeId, Pattern};
@@ -18,6 +19,7 @@ use serde::Serialize;
 
 use self::open_subscription::OpenSubscription;
 use crate::beginning::Beginning;
+use crate::client_presence::PresenceRequest;
 use crate::refusal::Refusal;
 
 /// Maximum number of patterns that the warning names.
@@ -68,6 +70,8 @@ pub enum SubscriptionEvent {
     Heartbeat,
     /// A message, a gap, or another delivery.
     Delivery(Delivery),
+    /// Who is in its room, or has come and gone. It needs no credit, and does not move the resume token.
+    Presence(Arc<Update>),
     /// The subscription was refused. The last event.
     Refused(Refusal),
     /// The subscription has ended, because the client read too slowly, the node stops, or its search is over. The last event.
@@ -87,6 +91,8 @@ pub struct SubscriptionFilter {
     pub skips_own: bool,
     /// Only the matches of this search.
     pub search: Option<Box<Search>>,
+    /// The room that it enters or watches, besides.
+    pub presence: Option<Box<PresenceRequest>>,
 }
 
 impl ClientSubscription {
@@ -153,7 +159,12 @@ impl ClientSubscription {
         matches!(&self.0, State::Open(open) if open.skips_own)
     }
 
-    /// Fails if the client has lost access to everything in one of the instances.
+    /// Whether the client has entered a room or watches it.
+    pub fn has_room(&self) -> bool {
+        matches!(&self.0, State::Open(open) if open.presence.is_some())
+    }
+
+    /// Fails if the client has lost access to everything in one of the instances, or to its room.
     ///
     /// # Errors
     /// [`Denied`]

@@ -10,7 +10,7 @@
 //! - **Subscribing.** A client names the start of its stream ([`Beginning`]). [`ClientSubscription`] tracks each
 //!   delivery, and provides an opaque [`ResumeToken`], with which a later stream continues at that point: nothing is
 //!   lost and nothing is repeated. A [`ReadySet`] holds all subscriptions of one client. [`notice()`] is the JSON of
-//!   gaps and other deliveries that are not messages.
+//!   gaps and other deliveries that are not messages. With a [`PresenceRequest`], a subscription also enters or watches a room.
 //! - **Working.** A [`ClientWorker`] takes jobs of a work group for a client.
 //! - **Defining.** [`may_define`] has the rights for everything that has a name and selects messages.
 //! - **Errors.** Every failure becomes a [`Refusal`], whose [`Reason`] is the same for all protocols.
@@ -37,6 +37,7 @@ mod publish_options;
 mod publish_receipt;
 
 mod beginning;
+mod client_presence;
 mod client_subscription;
 mod notice;
 mod ready_set;
@@ -55,6 +56,7 @@ pub use self::appending::append;
 pub use self::assurance::Assurance;
 pub use self::beginning::{Beginning, BeginningError};
 pub use self::changes::Changes;
+pub use self::client_presence::{PresenceRequest, watch_room};
 pub use self::client_socket::{Carrier, ClientSocket};
 pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,

@@ -12,6 +12,7 @@ pub(crate) mod message_line;
 pub(crate) mod named_session;
 pub(crate) mod patterns;
 pub(crate) mod phoenix;
+pub(crate) mod presence;
 pub(crate) mod publication;
 pub(crate) mod publish;
 pub(crate) mod records;

@@ -15,6 +15,7 @@ use super::cursor::Cursor;
 use super::{Subscribed, SubscriptionEvent, SubscriptionFilter};
 use crate::beginning::Beginning;
 use crate::changes::Changes;
+use crate::client_presence::ClientPresence;
 use crate::refusal::{Reason, Refusal};
 
 /// Deliveries taken from one instance before the next one gets its turn.
@@ -25,6 +26,7 @@ pub(super) struct OpenSubscription {
     node: Node,
     scope: SubscriptionScope,
     pub(super) skips_own: bool,
+    pub(super) presence: Option<Box<ClientPresence>>,
     subscriptions: Vec<Subscription>,
     /// Index of the subscription whose turn it is. A turn continues across calls: otherwise a reader whose chunks
     /// always fill up at the same subscription would give that subscription less than its share.
@@ -65,6 +67,9 @@ impl OpenSubscription {
             }
             permits.push(session.permit_subscription()?);
         }
+        // Before the wait for other nodes, during which the client's previous connection would leave the room.
+        let open_room = |request: Box<_>| ClientPresence::open(node, session.caller(), *request).map(Box::new);
+        let presence = filter.presence.map(open_room).transpose()?;
         let mut waiting = JoinSet::new();
         for (instance, patterns) in patterns {
             let from = match from.for_instance(instance) {
@@ -96,6 +101,7 @@ impl OpenSubscription {
             node: node.clone(),
             scope: filter.scope,
             skips_own: filter.skips_own,
+            presence,
             live: (!subscribed.report.is_complete()).then(|| live_on_all(node, &subscriptions)),
             reach,
             since_reach: 0,
@@ -145,8 +151,9 @@ impl OpenSubscription {
         }
     }
 
-    /// Fails if the client has lost access to everything in one of the instances.
+    /// Fails if the client has lost access to everything in one of the instances, or to its room.
     pub(super) fn check_access(&self, caller: &Caller) -> Result<(), Denied> {
+        self.presence.iter().try_for_each(|room| room.check_access(caller))?;
         self.subscriptions
             .iter()
             .try_for_each(|each| caller.may_stay_subscribed(each.instance(), each.patterns()))
@@ -172,6 +179,11 @@ impl OpenSubscription {
         // Not for each delivery: it takes a lock.
         if self.since_reach >= TURN_DELIVERIES && self.has_new_reach(context) {
             return Poll::Ready(SubscriptionEvent::Live(self.last_report.clone()));
+        }
+        if let Some(presence) = &mut self.presence
+            && let Poll::Ready(update) = presence.poll_update(context)
+        {
+            return Poll::Ready(SubscriptionEvent::Presence(update));
         }
         let polled = match may_deliver {
             true => self.poll_delivery(context),

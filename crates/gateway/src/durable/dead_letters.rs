@@ -89,6 +89,7 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
                 }
                 SubscriptionEvent::Live(_)
                 | SubscriptionEvent::Heartbeat
+                | SubscriptionEvent::Presence(_)
                 | SubscriptionEvent::Delivery(Delivery::Gap(_) | Delivery::EpochEnded(_)) => {}
                 // The end of the retained messages.
                 SubscriptionEvent::Delivery(Delivery::Live(live)) => return live.incomplete.is_empty(),

@@ -130,13 +130,14 @@ async fn blocked(caller: &Caller) -> Refusal {
 }
 
 /// Paths where programs publish and receive messages. All other paths are for probes and operators.
-const MESSAGE_PATHS: [&str; 11] = [
+const MESSAGE_PATHS: [&str; 12] = [
     "/v1/publish",
     "/v1/messages",
     "/v1/broadcast",
     "/v1/logs",
     "/v1/later",
     "/v1/subscribe",
+    "/v1/presence/",
     "/v1/work",
     "/v1/append",
     "/v1/streams/",

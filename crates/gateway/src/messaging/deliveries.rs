@@ -81,6 +81,10 @@ impl Items for Deliveries {
                         .notice("subscribed", &report, self.subscription.token(), &mut out.chunk)
                 }
                 SubscriptionEvent::Heartbeat => self.heartbeat(out),
+                SubscriptionEvent::Presence(update) => {
+                    out.format
+                        .notice(update.kind(), update.by_person(), None, &mut out.chunk)
+                }
                 SubscriptionEvent::Delivery(delivery) if out.watch.may_receive(&delivery) => {
                     if let Some(session) = &mut self.session {
                         session.on_delivery(&delivery);

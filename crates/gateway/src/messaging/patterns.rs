@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use bellwether::{Instance, Pattern};
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::{PresenceRequest, Reason, Refusal};
 
 use crate::http::request::parse_instance;
 
@@ -21,14 +21,32 @@ pub(crate) struct Patterns(pub(crate) BTreeMap<Instance, Vec<Pattern>>);
 impl Patterns {
     /// Adds a pattern in the form `instance/pattern`.
     pub(crate) fn add(&mut self, text: &str) -> Result<(), Refusal> {
+        let (instance, pattern) = Self::parse_one(text)?;
+        self.0.entry(instance).or_default().push(pattern);
+        Ok(())
+    }
+
+    /// What a subscription wants in its room, which is its `first` pattern. See [`PresenceRequest::new`].
+    pub(crate) fn presence(
+        first: Option<&str>,
+        watches: bool,
+        enters: Option<&str>,
+    ) -> Result<Option<Box<PresenceRequest>>, Refusal> {
+        let Some(first) = first.filter(|_| watches || enters.is_some()) else {
+            return Ok(None);
+        };
+        let (instance, pattern) = Self::parse_one(first)?;
+        PresenceRequest::new((instance, &pattern), watches, enters)
+    }
+
+    fn parse_one(text: &str) -> Result<(Instance, Pattern), Refusal> {
         let Some((instance, pattern)) = text.split_once('/') else {
             let words = format!("a pattern is written INSTANCE/PATTERN, {EXAMPLE}");
             return Err(Refusal::new(Reason::BadPattern, words));
         };
         let instance = parse_instance(instance)?;
         let pattern = parse_pattern(pattern, format_args!("the pattern for {instance}"))?;
-        self.0.entry(instance).or_default().push(pattern);
-        Ok(())
+        Ok((instance, pattern))
     }
 
     /// Fails if there are no patterns, or too many.

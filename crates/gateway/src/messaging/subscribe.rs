@@ -31,7 +31,8 @@ list_routes! {
     /// Receive messages
     /// An endless stream: JSON lines, each a Message, `{"gap"}`, `{"epoch_ended"}`, `{"live"}` or `{"subscribed"}`;
     /// server-sent events with the same JSON; or a CloudEvent per line. It ends with `{"error","reason"}` if the client
-    /// loses its access.
+    /// loses its access. With `presence`, it also has `{"presence"}`, a Presence that replaces the client's list, and
+    /// `{"presence_change"}`.
     /// ?pattern! text[] (alerts/*) - instance/pattern, at most 256 times
     /// ?format 'ndjson'|'sse'|'cloudevents' - default: sse if the Accept header names it, else ndjson
     /// ?from text (last:10) - live, earliest, last:N, id:ID or time:RFC3339
@@ -47,6 +48,8 @@ list_routes! {
     /// ?own_time boolean - from, until and last go by the time that a log record states, not by the time of publishing
     /// ?gap_times boolean - before `{"live"}`, send `{"gap_times"}` with the times around each gap; for one instance only
     /// ?records boolean - give each message of logging a `record`; a search then leaves out the topic log_summary
+    /// ?presence boolean - also send who is in the room, which is the topic of the first pattern, and who comes and goes
+    /// ?enter text ({"color":"red"}) - enter that room under the client's name, with this JSON object of up to 1024 bytes
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
     /// header last-event-id text - the `id:` of the last event received; the stream continues after it
@@ -104,6 +107,7 @@ impl SubscribeRequest {
         let (mut format, mut has_records) = (None, false);
         let (mut from, mut last_event, mut filter) = (None, None, SubscriptionFilter::default());
         let (mut store, mut session) = (None, None);
+        let (mut watches, mut enters) = (false, None);
         for (name, value) in pairs {
             match name.as_str() {
                 "pattern" => patterns.add(value)?,
@@ -113,6 +117,8 @@ impl SubscribeRequest {
                 "scope" => filter.scope = parse_choice("scope", value)?,
                 "session" => session = Some(parse_name("session", value)?),
                 "store" => store = Some(parse_name("store", value)?),
+                "presence" => watches = query_flag("presence", Some(value))?,
+                "enter" => enters = Some(if value.is_empty() { "true" } else { value.as_str() }),
                 "records" => has_records = query_flag("records", Some(value))?,
                 name if search::PARAMETERS.contains(&name) => {
                     search::add(filter.search.get_or_insert_default(), name, value)?
@@ -124,7 +130,7 @@ impl SubscribeRequest {
                 other => {
                     let words = format!(
                         "unknown parameter `{}`; this path takes pattern, from, {LAST_EVENT_ID_PARAMETER}, severity, \
-                         scope, {}, records, format, session and store",
+                         scope, {}, records, format, presence, enter, session and store",
                         other.escape_debug(),
                         search::PARAMETERS.join(", ")
                     );
@@ -147,6 +153,13 @@ impl SubscribeRequest {
                 return Err(Refusal::new(Reason::BadQuery, words));
             }
         };
+        let first = pairs.iter().find(|(name, _)| name == "pattern");
+        filter.presence = Patterns::presence(first.map(|(_, text)| text.as_str()), watches, enters)?;
+        if filter.presence.is_some() && matches!(format, StreamFormat::CloudEvents { .. }) {
+            // A publisher chooses the type and source of its CloudEvents, so it could forge those of presence.
+            let words = "`presence` and `enter` need the format sse or ndjson";
+            return Err(Refusal::new(Reason::BadQuery, words));
+        }
         // On a reconnect the query is the same, and the id has the current position. One that is not ASCII cannot be
         // valid; `?` makes it fail to parse.
         if let Some(id) = headers.get(LAST_EVENT_ID) {

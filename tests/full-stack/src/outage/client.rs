@@ -94,7 +94,7 @@ impl ResumingClient {
                     let kind = kind_of(sub, self.instance, delivery);
                     self.record.node_event(&self.node_epoch, kind);
                 }
-                Some(SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat) => {}
+                Some(SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat | SubscriptionEvent::Presence(_)) => {}
                 Some(SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_)) | None => break,
             }
         }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use bellwether_delivery::{Beginning, Message, Reason, Refusal};
+use bellwether_delivery::{Beginning, Message, Reason, Refusal, SubscriptionFilter};
 
 use crate::messaging::phoenix::frame::{self, ClientFrame, Payload};
 use crate::messaging::phoenix::join;
@@ -53,7 +53,7 @@ pub(crate) enum Effect<'a> {
         channel: ChannelId,
         topic: Arc<ChannelTopic>,
         from: Beginning,
-        skips_own: bool,
+        filter: SubscriptionFilter,
     },
     /// Unsubscribe the channel, or cancel its pending subscribe.
     Unsubscribe(ChannelId),
@@ -182,7 +182,7 @@ impl Channels {
             let words = format!("a socket has at most {MAX_CHANNELS} channels; use wildcards, or a second socket");
             return Err(Refusal::new(Reason::TooManyChannels, words));
         }
-        let (from, skips_own) = join::parse(frame.payload)?;
+        let (from, filter) = join::parse(&parsed_topic, frame.payload)?;
         let id = ChannelId(self.next_id);
         self.next_id += 1;
         let topic: Arc<str> = (&*frame.topic).into();
@@ -199,7 +199,7 @@ impl Channels {
             channel: id,
             topic: parsed_topic,
             from,
-            skips_own,
+            filter,
         })
     }
 

@@ -1,13 +1,14 @@
 //! The parameters of a join.
 
-use bellwether_delivery::{Beginning, BeginningError, Reason, Refusal};
+use bellwether_delivery::{Beginning, BeginningError, PresenceRequest, Reason, Refusal, SubscriptionFilter};
 use bellwether_text::{with_causes, without_middle};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::messaging::phoenix::frame::Payload;
+use crate::messaging::phoenix::topic::ChannelTopic;
 
-/// The parameters of a join: an object with `since`, `from` and `echo`, all optional. Other fields belong to the application
+/// The parameters of a join: an object with `since`, `from`, `echo`, `presence` and `enter`, all optional. Other fields belong to the application
 /// and are ignored, and so are parameters that are not an object.
 ///
 /// | parameter | the channel starts |
@@ -23,14 +24,20 @@ struct Params<'a> {
     /// Only `false` has a meaning.
     #[serde(default, borrow)]
     echo: Option<&'a RawValue>,
+    /// Only `true` has a meaning.
+    #[serde(default, borrow)]
+    presence: Option<&'a RawValue>,
+    /// Only `true` and objects have a meaning.
+    #[serde(default, borrow)]
+    enter: Option<&'a RawValue>,
     #[serde(default)]
     since: Option<String>,
     #[serde(default)]
     from: Option<String>,
 }
 
-/// Reads from a join's parameters where the channel starts, and whether it leaves out the messages of its own socket.
-pub(crate) fn parse(payload: Payload<'_>) -> Result<(Beginning, bool), Refusal> {
+/// Reads from a join's parameters where the channel starts, and what it gets.
+pub(crate) fn parse(topic: &ChannelTopic, payload: Payload<'_>) -> Result<(Beginning, SubscriptionFilter), Refusal> {
     let params = match payload {
         Payload::Json(json) if json.starts_with('{') => serde_json::from_str(json).map_err(|err| {
             let words = format!("the join parameters are invalid: {}", without_middle(err));
@@ -38,8 +45,15 @@ pub(crate) fn parse(payload: Payload<'_>) -> Result<(Beginning, bool), Refusal> 
         })?,
         _ => Params::default(),
     };
-    let skips_own = params.echo.is_some_and(|echo| echo.get() == "false");
-    Ok((beginning(params)?, skips_own))
+    let watches = params.presence.is_some_and(|presence| presence.get() == "true");
+    let enters = params.enter.map(RawValue::get);
+    let enters = enters.filter(|json| *json == "true" || json.starts_with('{'));
+    let filter = SubscriptionFilter {
+        skips_own: params.echo.is_some_and(|echo| echo.get() == "false"),
+        presence: PresenceRequest::new((topic.instance, &topic.pattern), watches, enters)?,
+        ..SubscriptionFilter::default()
+    };
+    Ok((beginning(params)?, filter))
 }
 
 fn beginning(params: Params<'_>) -> Result<Beginning, Refusal> {
@@ -62,6 +76,10 @@ mod tests {
     use bellwether::{Instance, ReplayFrom};
 
     use super::*;
+
+    fn parse(payload: Payload<'_>) -> Result<(Beginning, SubscriptionFilter), Refusal> {
+        super::parse(&ChannelTopic::parse("alerts:t").unwrap(), payload)
+    }
 
     #[test]
     fn since_takes_precedence_over_from_and_null_counts_as_missing() {

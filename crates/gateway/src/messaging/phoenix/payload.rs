@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bellwether::presence::Update;
 use bellwether::{Delivery, Envelope};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -16,6 +17,19 @@ const METADATA: &str = "_bellwether";
 /// The event of a message whose own tag clients would take for a protocol event.
 const PLAIN_EVENT: &str = "message";
 
+/// The events of a channel with a room. The first two are those that the class `Presence` of Phoenix clients reads.
+const PRESENCE_STATE: &str = "presence_state";
+const PRESENCE_DIFF: &str = "presence_diff";
+const PRESENCE_MISSING: &str = "presence_missing";
+
+/// What decides the form of a channel's messages.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ChannelKind {
+    /// Without binary frames, all events are JSON.
+    pub(crate) has_binary_frames: bool,
+    pub(crate) has_room: bool,
+}
+
 /// An event for a channel's handlers.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ChannelEvent<'a> {
@@ -25,17 +39,34 @@ pub(crate) enum ChannelEvent<'a> {
     Bytes { event: &'a str, data: &'a [u8] },
 }
 
-/// Converts a delivery into an event. `cursor` is the position after it. Without binary frames, all events are JSON.
+/// Converts a delivery into an event. `cursor` is the position after it.
 /// `None` for a kind of delivery without an event.
 pub(crate) fn channel_event<'a>(
     delivery: &'a Delivery,
     cursor: Option<&str>,
-    has_binary_frames: bool,
+    kind: ChannelKind,
 ) -> Option<ChannelEvent<'a>> {
     match delivery {
-        Delivery::Message(envelope) => Some(message(envelope, cursor, has_binary_frames)),
+        Delivery::Message(envelope) => Some(message(envelope, cursor, kind)),
         other => bellwether_delivery::notice(other).map(|(kind, json)| notice(kind, &json, cursor)),
     }
+}
+
+/// Converts an update of a room. Its events have no metadata: clients would take that key for a person.
+pub(crate) fn presence_events(update: &Update) -> impl Iterator<Item = ChannelEvent<'static>> {
+    let missing = update.other_missing().map(|nodes| ChannelEvent::Json {
+        event: PRESENCE_MISSING,
+        payload: serde_json::json!({"missing": nodes}).to_string(),
+    });
+    let people = update.by_connection().map(|json| ChannelEvent::Json {
+        event: if update.is_list() {
+            PRESENCE_STATE
+        } else {
+            PRESENCE_DIFF
+        },
+        payload: json.to_owned(),
+    });
+    missing.into_iter().chain(people)
 }
 
 /// Converts anything but a message: its JSON, with only the cursor as metadata.
@@ -52,9 +83,9 @@ pub(crate) fn notice<'a>(event: &'a str, form: &impl Serialize, cursor: Option<&
     }
 }
 
-fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, has_binary_frames: bool) -> ChannelEvent<'a> {
+fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, kind: ChannelKind) -> ChannelEvent<'a> {
     let head = envelope.head();
-    let event = if is_protocol_event(head.event) {
+    let event = if is_protocol_event(head.event, kind) {
         PLAIN_EVENT
     } else {
         head.event
@@ -66,7 +97,7 @@ fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, has_binary_frames: 
         .and_then(|text| serde_json::from_str::<&RawValue>(text).ok());
     let json = match json {
         Some(json) => Cow::Borrowed(json.get()),
-        None if has_binary_frames => return ChannelEvent::Bytes { event, data },
+        None if kind.has_binary_frames => return ChannelEvent::Bytes { event, data },
         None => format!(r#"{{"payload_base64":"{}"}}"#, STANDARD.encode(data)).into(),
     };
     let metadata = Metadata {
@@ -81,9 +112,10 @@ fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, has_binary_frames: 
 }
 
 /// Whether clients would take this event for one of the protocol. Otherwise a publisher could close other clients'
-/// channels.
-fn is_protocol_event(event: &str) -> bool {
-    event.starts_with("phx_") || event.starts_with("chan_reply_")
+/// channels, or forge who is present.
+fn is_protocol_event(event: &str, kind: ChannelKind) -> bool {
+    let is_of_presence = kind.has_room && [PRESENCE_STATE, PRESENCE_DIFF, PRESENCE_MISSING].contains(&event);
+    is_of_presence || event.starts_with("phx_") || event.starts_with("chan_reply_")
 }
 
 /// Adds our key to a JSON object, as the last one: where the object has a key of the same name, readers take the last.

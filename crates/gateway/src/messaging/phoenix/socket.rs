@@ -13,7 +13,7 @@ use bellwether::catalogue::{tree, type_of};
 use bellwether_access::Session;
 use bellwether_delivery::{
     Carrier, ClientSocket, ClientSubscription, Message, PendingPublishes, Publication, ReadError, ReadySet, Reason,
-    Refusal, SessionWatch, Subscribed, SubscriptionEvent, SubscriptionFilter, close_code,
+    Refusal, SessionWatch, Subscribed, SubscriptionEvent, close_code,
 };
 use bellwether_mesh::BoxFuture;
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use crate::http::body::with_tree;
 use crate::messaging::phoenix::channels::{ChannelId, Channels, Effect, ReplyAddress};
 use crate::messaging::phoenix::frame::{ClientFrame, Payload};
-use crate::messaging::phoenix::payload::{channel_event, notice};
+use crate::messaging::phoenix::payload::{ChannelKind, channel_event, notice, presence_events};
 use crate::messaging::phoenix::publication;
 use crate::messaging::phoenix::topic::ChannelTopic;
 
@@ -213,15 +213,11 @@ impl<C: Carrier> SocketTask<C> {
                     channel,
                     topic,
                     from,
-                    skips_own,
+                    filter,
                 } => {
-                    if skips_own {
+                    if filter.skips_own {
                         self.pending.remember_own();
                     }
-                    let filter = SubscriptionFilter {
-                        skips_own,
-                        ..SubscriptionFilter::default()
-                    };
                     let patterns = BTreeMap::from([(topic.instance, vec![topic.pattern.clone()])]);
                     let (node, session) = (&self.setup.node, &self.setup.session);
                     let subscription = ClientSubscription::opening(node, session, patterns, from, filter);
@@ -290,8 +286,16 @@ impl<C: Carrier> SocketTask<C> {
                     return;
                 }
                 let cursor = subscription.cursor();
-                let has_binary_frames = self.setup.has_binary_frames;
-                if let Some(event) = channel_event(&delivery, cursor.as_deref(), has_binary_frames) {
+                let kind = ChannelKind {
+                    has_binary_frames: self.setup.has_binary_frames,
+                    has_room: subscription.has_room(),
+                };
+                if let Some(event) = channel_event(&delivery, cursor.as_deref(), kind) {
+                    self.socket.push(self.channels.push(channel, &event));
+                }
+            }
+            SubscriptionEvent::Presence(update) => {
+                for event in presence_events(&update) {
                     self.socket.push(self.channels.push(channel, &event));
                 }
             }

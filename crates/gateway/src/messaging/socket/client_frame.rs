@@ -4,6 +4,7 @@ use bellwether::work::GroupName;
 use bellwether_delivery::{Beginning, MAX_CAPACITY, Reason, Refusal, SubscriptionFilter};
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::durable::job_answer::{ANSWERS, AnswerFields, JobAnswer};
 use crate::http::body::{parse_beside, parse_flat, parse_json};
@@ -106,6 +107,8 @@ enum Fields {
         scope: Option<String>,
         echo: Option<bool>,
         credit: Option<u32>,
+        presence: Option<bool>,
+        enter: Option<Value>,
     },
     Credit {
         id: String,
@@ -179,6 +182,8 @@ impl<'a> ClientFrame<'a> {
                 scope,
                 echo,
                 credit,
+                presence,
+                enter,
             } => Self::Subscribe(Subscribe {
                 id,
                 patterns: parse_patterns(&patterns)?,
@@ -187,6 +192,11 @@ impl<'a> ClientFrame<'a> {
                     skips_history: false,
                     skips_own: echo == Some(false),
                     search: None,
+                    presence: Patterns::presence(
+                        patterns.first().map(String::as_str),
+                        presence == Some(true),
+                        enter.map(|data| data.to_string()).as_deref(),
+                    )?,
                     severity: severity.map(|text| parse_choice("severity", &text)).transpose()?,
                     scope: scope
                         .map(|text| parse_choice("scope", &text))

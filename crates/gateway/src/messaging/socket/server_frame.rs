@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bellwether::presence::Update;
 use bellwether::work::Job;
 use bellwether::{Delivery, Envelope, Epoch, MessageJson, NodeId};
 use bellwether_delivery::{JobJson, PublishReceipt, Refusal, ResumeToken, Subscribed, notice};
@@ -112,6 +113,12 @@ pub(crate) fn notice_text(id: &str, cursor: Option<&str>, delivery: &Delivery) -
             content,
         })
     })
+}
+
+/// The frame with the list of a room, or with its changes.
+pub(crate) fn presence_text(id: &str, update: &Update) -> String {
+    let (kind, id) = (update.kind(), serde_json::Value::from(id));
+    format!(r#"{{"op":"{kind}","id":{id},"{kind}":{}}}"#, update.by_person())
 }
 
 /// The frame with a job, which the client answers by its id.

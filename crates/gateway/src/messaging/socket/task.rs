@@ -19,7 +19,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::client_frame::RequestId;
 use super::protocol::{MAX_SUBSCRIPTIONS, ProtocolState};
-use super::server_frame::{ServerFrame, job_text, message_text, notice_text};
+use super::server_frame::{ServerFrame, job_text, message_text, notice_text, presence_text};
 use crate::api::Api;
 use crate::durable::job_answer::Answering;
 
@@ -249,6 +249,7 @@ impl SocketTask {
                 };
                 (text, false)
             }
+            SourceEvent::Subscription(SubscriptionEvent::Presence(update)) => (presence_text(id, &update), false),
             SourceEvent::Job(Ok(job)) => (job_text(id, job), false),
             SourceEvent::Subscription(SubscriptionEvent::Refused(error)) => {
                 let request = &RequestId::subscription(id.as_str());

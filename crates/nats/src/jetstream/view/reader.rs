@@ -123,7 +123,7 @@ impl ViewReader {
         {
             match event {
                 SubscriptionEvent::Delivery(delivery) => self.on_delivery(delivery),
-                SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat => {}
+                SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat | SubscriptionEvent::Presence(_) => {}
                 SubscriptionEvent::Refused(refusal) | SubscriptionEvent::Ended(refusal) => {
                     return Poll::Ready(Err(refusal));
                 }

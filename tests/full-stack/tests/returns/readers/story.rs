@@ -253,7 +253,7 @@ async fn read(mut subscription: ClientSubscription, sub: u64, client: Arc<Mutex<
                 client.lock().got.push(describe(std::slice::from_ref(&delivery)));
                 note(delivery);
             }
-            SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat => {}
+            SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat | SubscriptionEvent::Presence(_) => {}
             SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => return,
         }
     }
