@@ -29,21 +29,20 @@ from sites import processor_seconds
 PATIENCE, SETTLE, IDLE = 120, 15, 10
 # Seconds for which nodes are starved. Meanwhile each runs for one slice, and is then suspended for up to the longest wait.
 STARVED, SLICE, LONGEST_WAIT = 60, 0.02, 5.0
-# Each figure with its words, and its highest ratio to that of the earlier release.
 FIGURES = {
-    "join_s": ("all see all after, s", None),
-    "join_cpu_s": ("processor time until then, s", 1.15),
-    "join_mb": ("sent until then, MB", 1.15),
-    "idle_cpu_percent": ("idle: % of a core for each node", 1.15),
-    "idle_kb_per_s": ("idle: kB/s from each node", 1.15),
-    "resident_mib": ("memory of each node, MiB", None),
-    "alerts": ("alerts that were raised", None),
+    "join_s": "all see all after, s",
+    "join_cpu_s": "processor time until then, s",
+    "join_mb": "sent until then, MB",
+    "idle_cpu_percent": "idle: % of a core for each node",
+    "idle_kb_per_s": "idle: kB/s from each node",
+    "resident_mib": "memory of each node, MiB",
+    "alerts": "alerts that were raised",
 }
 ON_CALL = ("127.0.0.1", 8080)
 LINE = json.dumps({"level": "info", "service": "web", "message": "GET /orders/4711 200 " + "x" * 90}).encode()
 BATCH = 2000
-# Seconds of each flood of logs, and the least ratio of its rate to that of the earlier release.
-FLOOD_S, FLOOD_GOAL = 3, 0.8
+# Seconds of each flood of logs.
+FLOOD_S = 3
 
 Figures = dict[str, float]
 
@@ -222,8 +221,8 @@ def overload(program: str, count: int) -> str:
             raised = len(alerts(0, "all") or [])
         server.shutdown()
     print(json.dumps({"starved": count, "calm_s": calm_s, "alerts": raised, "pages": sorted(incidents)}), flush=True)
-    calm = "not calm again" if calm_s is None else f"calm {calm_s:.0f} s later (goal: 30)"
-    return f"{count} nodes that were starved for {STARVED} s: {calm}; pages: {len(incidents)} (goal: at most 1)."
+    calm = "not calm again" if calm_s is None else f"calm {calm_s:.0f} s later"
+    return f"{count} nodes that were starved for {STARVED} s: {calm}; pages: {len(incidents)}."
 
 
 def main() -> None:
@@ -243,16 +242,14 @@ def main() -> None:
     most = join("this version", program, arguments.most) if arguments.most else {}
     floods = [(flood(program), flood(arguments.earlier)) for _ in range(arguments.floods)]
     starved = overload(program, arguments.starved) if arguments.starved else ""
-    print(f"\n| | {nodes} nodes | with {release} | ratio | goal | {arguments.most} nodes |\n{'| --- ' * 6}|")
-    for name, (words, goal) in FIGURES.items():
+    print(f"\n| | {nodes} nodes | with {release} | ratio | {arguments.most} nodes |\n{'| --- ' * 5}|")
+    for name, words in FIGURES.items():
         ratio = ours[name] / theirs[name] if name in ours and theirs.get(name) else None
-        verdict = "" if goal is None else f"≤ {goal}{', missed' if ratio and ratio > goal else ''}"
         first, second, third = (f"{figures[name]:.1f}" if name in figures else "–" for figures in (ours, theirs, most))
-        print(f"| {words} | {first} | {second} | {'' if ratio is None else f'{ratio:.2f}'} | {verdict} | {third} |")
+        print(f"| {words} | {first} | {second} | {'' if ratio is None else f'{ratio:.2f}'} | {third} |")
     if floods:
         new, old = map(statistics.median, zip(*floods))
-        verdict = f"≥ {FLOOD_GOAL}{', missed' if new / old < FLOOD_GOAL else ''}"
-        print(f"| three nodes: a flood of logs, lines/s | {new:,.0f} | {old:,.0f} | {new / old:.2f} | {verdict} | |")
+        print(f"| three nodes: a flood of logs, lines/s | {new:,.0f} | {old:,.0f} | {new / old:.2f} | |")
     print(f"\n{starved}")
 
 

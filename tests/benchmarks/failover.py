@@ -24,15 +24,14 @@ SERVERS = ("n1", "n2", "n3")
 VALUE = b"x" * 128
 # Seconds after which a client sends a write again, and after which the benchmark gives up.
 RETRY, PATIENCE = 0.1, 120
-# The words for a figure, and the highest value that it should have: by itself, and as a part of that of JetStream.
-GOALS = {
-    "killed_s": ("writes work again after the home is killed, s", 3, 0.7),
-    "suspended_s": ("after it is suspended, s", 3, 0.7),
-    "many_keys_s": ("after it is killed with many keys, s", 3.5, None),
-    "many_streams_s": ("after it is killed with many streams, s", 6, None),
-    "rolling_failed": ("failed writes while all servers restart in turn", 0, None),
-    "rolling_wait_s": ("the longest wait meanwhile, s", 1, None),
-    "get_p99_us": ("get of a key, p99, µs", None, 2.5),
+FIGURES = {
+    "killed_s": "writes work again after the home is killed, s",
+    "suspended_s": "after it is suspended, s",
+    "many_keys_s": "after it is killed with many keys, s",
+    "many_streams_s": "after it is killed with many streams, s",
+    "rolling_failed": "failed writes while all servers restart in turn",
+    "rolling_wait_s": "the longest wait meanwhile, s",
+    "get_p99_us": "get of a key, p99, µs",
 }
 
 Reply = dict[str, Any]
@@ -233,12 +232,9 @@ def main() -> None:
     print(json.dumps({"system": "bellwether", **ours}), flush=True)
     theirs = measure(None, arguments) if shutil.which("nats-server") else {}
     print(json.dumps({"system": "jetstream", **theirs}))
-    print("\n| | Bellwether | JetStream | goal |\n| --- | --- | --- | --- |")
-    for name, (words, most, part) in GOALS.items():
-        limits = [] if most is None else [most]
-        limits += [part * theirs[name]] if part and theirs else []
-        goal = f"≤ {min(limits):.2f}{'' if ours[name] <= min(limits) else ', missed'}" if limits else ""
-        print(f"| {words} | {ours[name]:.2f} | {theirs.get(name, float('nan')):.2f} | {goal} |")
+    print("\n| | Bellwether | JetStream |\n| --- | --- | --- |")
+    for name, words in FIGURES.items():
+        print(f"| {words} | {ours[name]:.2f} | {theirs.get(name, float('nan')):.2f} |")
 
 
 if __name__ == "__main__":

@@ -24,15 +24,8 @@ EARLY, OF_RARE_SERVICE = 200, 20
 RATE = 7_000
 # Lines in a second, and how many of them are written at once, while the cost of shipping is measured.
 SHIPPED_RATE, SHIPPED_AT_ONCE = 2_000, 100
-GOALS = {
-    "bytes on disk for a line": 110,
-    "a rare text ÷ `journalctl`": 1,
-    "errors ÷ `journalctl`": 4,
-    "all lines ÷ `journalctl`": 1,
-    "grown: a rare service ÷ a rare text": 0.1,
-    "grown: an early period ÷ a rare text": 0.1,
-    "shipping: the first three ÷ `journalctl`": 1,
-}
+# The searches that are compared with the same search of `journalctl`.
+COMPARED = ("a rare text", "errors", "all lines")
 TEXTS = (
     ("nginx", '{ip} - - "GET /api/{word}/{id}?page={n} HTTP/1.1" 200 {port} "https://shop.example/{word}" "Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"'),
     ("shop", '{{"level":"info","msg":"the request for {word} was answered","request_id":"{hex}","customer":{id},"duration_ms":{n},"client":"{ip}"}}'),
@@ -193,13 +186,13 @@ def measure(host: Host, lines: int, growth: int) -> dict[str, float]:
     for name, (ours, theirs, count) in searches().items():
         figures[f"{name}, ms"] = host.processor_ms([*host.client, "logs", *ours], count)
         figures[f"{name} with `journalctl`, ms"] = host.processor_ms([*host.journalctl, *theirs], count)
-        if (ratio := f"{name} ÷ `journalctl`") in GOALS:
-            figures[ratio] = figures[f"{name}, ms"] / figures[f"{name} with `journalctl`, ms"]
+        if name in COMPARED:
+            figures[f"{name} ÷ `journalctl`"] = figures[f"{name}, ms"] / figures[f"{name} with `journalctl`, ms"]
     if growth > 1:
         host.log_up_to(lines * growth)
         host.pack()
         for name, (ours, _, count) in list(searches().items())[:3]:
             figures[f"grown: {name}, ms"] = host.processor_ms([*host.client, "logs", *ours], count)
-            if (ratio := f"grown: {name} ÷ a rare text") in GOALS:
-                figures[ratio] = figures[f"grown: {name}, ms"] / figures["grown: a rare text, ms"]
+            if name != "a rare text":
+                figures[f"grown: {name} ÷ a rare text"] = figures[f"grown: {name}, ms"] / figures["grown: a rare text, ms"]
     return figures

@@ -41,8 +41,6 @@ class Row:
     other: int | None = None
     # Whether another client floods the first server with logs.
     is_flooded: bool = False
-    # The system beside ours, and the least ratio of the rates. With our own system, it is the row `128B`.
-    goal: tuple[str, float] | None = None
 
 
 @dataclass
@@ -55,25 +53,25 @@ class Cluster:
 
 
 ROWS = {
-    "128B": Row("stream", "orders.new", other=2, goal=(PLAIN, 1.3)),
+    "128B": Row("stream", "orders.new", other=2),
     "128B-same-node": Row("stream", "orders.new", other=1),
-    "1KiB": Row("stream", "orders.new", size=1024, other=2, goal=(EQUAL, 1.3)),
-    "16KiB": Row("stream", "orders.new", size=16384, other=2, goal=(EQUAL, 1.3)),
+    "1KiB": Row("stream", "orders.new", size=1024, other=2),
+    "16KiB": Row("stream", "orders.new", size=16384, other=2),
     "100-subscribers": Row("stream", "orders.new", clients=100, other=2),
-    "request-1": Row("request", "time.now", other=2, goal=(EQUAL, 1.1)),
+    "request-1": Row("request", "time.now", other=2),
     "request-beside-flood": Row("request", "time.now", other=2, is_flooded=True),
     "request-64": Row("request", "time.now", clients=64, other=2),
-    "stored-1": Row("request", "r1.a", goal=(EQUAL, 1.2)),
-    "stored-256": Row("request", "r1.a", clients=256, goal=(PLAIN, 1.1)),
-    "stored-pipelined": Row("pipeline", "r1.a", goal=(PLAIN, 1.0)),
-    "replicas-1": Row("request", "r3.a", goal=(EQUAL, 1.3)),
-    "replicas-256": Row("request", "r3.a", clients=256, goal=(PLAIN, 1.5)),
+    "stored-1": Row("request", "r1.a"),
+    "stored-256": Row("request", "r1.a", clients=256),
+    "stored-pipelined": Row("pipeline", "r1.a"),
+    "replicas-1": Row("request", "r3.a"),
+    "replicas-256": Row("request", "r3.a", clients=256),
     "replicas-pipelined": Row("pipeline", "r3.a"),
     "http": Row("http", "orders:new"),
     "http-beside-flood": Row("http", "orders:new", is_flooded=True),
     "websocket": Row("websocket", "orders:new"),
     "websocket-beside-flood": Row("websocket", "orders:new", is_flooded=True),
-    **{mode: Row(mode, "orders:new", other=2, goal=(OURS, 0.5) if mode.startswith("batch") else None) for mode in ACROSS},
+    **{mode: Row(mode, "orders:new", other=2) for mode in ACROSS},
 }
 
 
@@ -195,14 +193,12 @@ def medians(passes: Passes, key: str, form: str) -> str:
     return " / ".join(format(statistics.median(figures[key] for figures in of_system), form) for of_system in passes.values())
 
 
-def rate_cells(row: Row, passes: Passes) -> list[str]:
-    cells, verdict = [medians(passes, "rate", ",.0f")], ""
+def rate_cells(passes: Passes) -> list[str]:
+    cells = [medians(passes, "rate", ",.0f")]
     for system in (PLAIN, EQUAL):
         ratios = sorted(ours["rate"] / max(theirs["rate"], 1) for ours, theirs in zip(passes[OURS], passes.get(system, [])))
         cells.append(f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})" if ratios else "")
-        if row.goal and row.goal[0] == system:
-            verdict = f"{row.goal[1]} × {system}: {'met' if statistics.median(ratios) >= row.goal[1] else 'missed'}"
-    return [*cells, verdict]
+    return cells
 
 
 def cost_cells(row: Row, passes: Passes) -> list[str]:
@@ -223,19 +219,13 @@ def print_header(*cells: str) -> None:
 
 
 def compare(load: str, clusters: dict[str, Cluster], names: list[str], passes: int, seconds: float) -> None:
-    print_header("row", f"per second: {' / '.join(clusters)}", f"÷ {PLAIN}", f"÷ {EQUAL}", "goal")
+    print_header("row", f"per second: {' / '.join(clusters)}", f"÷ {PLAIN}", f"÷ {EQUAL}")
     results: dict[str, Passes] = {}
     for name in names:
-        row, results[name], shares = ROWS[name], {}, []
+        row, results[name] = ROWS[name], {}
         for system in ([OURS] if row.mode in WEB_MODES else list(clusters)) * passes:
             results[name].setdefault(system, []).append(measure(load, clusters[system], row, seconds))
-            if row.goal and row.goal[0] == OURS:
-                shares.append(results[name][OURS][-1]["rate"] / measure(load, clusters[OURS], ROWS["128B"], seconds)["rate"])
-        *cells, verdict = rate_cells(row, results[name])
-        if row.goal and shares:
-            share = statistics.median(shares)
-            verdict = f"{row.goal[1]} × `128B`: {'met' if share >= row.goal[1] else 'missed'}, with {share:.2f}"
-        print_row(f"`{name}`", *cells, verdict)
+        print_row(f"`{name}`", *rate_cells(results[name]))
     print_header("row", "CPU for each, µs", "sleeps for each", "cores used", "median wait, µs", "p99, µs")
     for name in names:
         print_row(f"`{name}`", *cost_cells(ROWS[name], results[name]))

@@ -23,7 +23,6 @@ RARE, RARITY = "connection reset by peer", 10_000
 # Lines per second that each node gets. History may leave out parts of a flood.
 RATE = 10_000
 # The highest ratios: of a search to grep, and of `-n 100` to its time with a tenth of the lines.
-GOALS = {"a rare text ÷ `grep`": 3, "the last 100: of all lines ÷ of a tenth": 1.5, **journal.GOALS}
 USUAL = (
     "GET /api/orders/{} answered with status 200 in {} ms",
     "connection from 10.0.3.7 port {} closed after {} requests",
@@ -119,10 +118,9 @@ def on_a_journal(options: argparse.Namespace) -> dict[str, float]:
 
 
 def print_table(title: str, figures: dict[str, float]) -> None:
-    print(f"| {title} | median | goal |\n| --- | ---: | --- |")
+    print(f"| {title} | median |\n| --- | ---: |")
     for name, value in figures.items():
-        goal = f"at most {GOALS[name]}: {'met' if value <= GOALS[name] else 'missed'}" if name in GOALS else ""
-        print(f"| {name} | {value:.{2 if value < 10 else 1}f} | {goal} |")
+        print(f"| {name} | {value:.{2 if value < 10 else 1}f} |")
     print(flush=True)
 
 

@@ -21,10 +21,8 @@ import journal
 from logs import NODES, at
 
 MIB = 2**20
-# The memory that the manual states for the series of a node, and for their last hour, in MiB.
-STATED_MIB = 48 + 16
-# What a row is about, its figure, and its lowest and highest goal.
-Row = tuple[str, float, float | None, float | None]
+# What a row is about, and its figure.
+Row = tuple[str, float]
 
 
 @contextmanager
@@ -81,16 +79,16 @@ def search_ms(options: argparse.Namespace, folder: Path) -> float:
 
 def trends(options: argparse.Namespace, folder: Path) -> Iterator[Row]:
     size, read = week(options, folder / "week", options.series)
-    yield f"a week of {options.series} series on disk, MiB", size, None, 15 * options.series / 200
-    yield "reading a week of one name on five hosts, ms", read, None, None
+    yield f"a week of {options.series} series on disk, MiB", size
+    yield "reading a week of one name on five hosts, ms", read
     if options.journal_lines:
         search = search_ms(options, folder)
-        yield f"searching {options.journal_lines:,} log lines for a text, ms", search, None, None
-        yield "the reading, as a share of the search", read / search, None, 1
+        yield f"searching {options.journal_lines:,} log lines for a text, ms", search
+        yield "the reading, as a share of the search", read / search
     if options.growth > 1:
         grown_size, grown_read = week(options, folder / "grown", options.series * options.growth)
-        yield f"{options.growth} times the series: times the size", grown_size / size, None, options.growth
-        yield f"{options.growth} times the series: times the reading", grown_read / read, None, options.growth
+        yield f"{options.growth} times the series: times the size", grown_size / size
+        yield f"{options.growth} times the series: times the reading", grown_read / read
 
 
 def write_metrics(path: Path, series: Iterable[tuple[int, int]]) -> Path:
@@ -118,11 +116,11 @@ def floods(options: argparse.Namespace, folder: Path) -> Iterator[Row]:
     usual = write_metrics(folder / "lines", (divmod(nth % 200, 4) for nth in range(options.messages)))
     passes = [(*flood(options.program, usual), flood(options.last_release, usual)[0]) for _ in range(options.passes)]
     seconds, memory, released = map(statistics.median, zip(*passes))
-    yield "a flood of 200 series, thousand messages a second", options.messages / seconds / 1000, None, None
-    yield "its rate, as a share of that of the last release", released / seconds, 0.9, None
+    yield "a flood of 200 series, thousand messages a second", options.messages / seconds / 1000
+    yield "its rate, as a share of that of the last release", released / seconds
     for what, names in ("of one name", 1), ("each with a name of its own", options.labels):
         lines = write_metrics(folder / "lines", ((1 + nth % names, nth) for nth in range(options.labels)))
-        yield f"{options.labels:,} labels, {what}: more memory than in that flood, MiB", flood(options.program, lines)[1] - memory, None, STATED_MIB
+        yield f"{options.labels:,} labels, {what}: more memory than in that flood, MiB", flood(options.program, lines)[1] - memory
 
 
 def main() -> None:
@@ -139,13 +137,11 @@ def main() -> None:
     random.seed(1)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     result = {"benchmark": "metrics", "cores": os.cpu_count()}
-    print("| | median | goal |\n| --- | ---: | --- |")
+    print("| | median |\n| --- | ---: |")
     for part in [trends] * bool(options.series) + [floods] * bool(options.messages):
         with tempfile.TemporaryDirectory(dir=".") as folder:
-            for what, value, least, most in part(options, Path(folder).resolve()):
-                goal = f"at least {least:g}: {'met' if value >= least else 'missed'}" if least else ""
-                goal += f"at most {most:g}: {'met' if value <= most else 'missed'}" if most else ""
-                print(f"| {what} | {value:.{2 if value < 20 else 0}f} | {goal} |", flush=True)
+            for what, value in part(options, Path(folder).resolve()):
+                print(f"| {what} | {value:.{2 if value < 20 else 0}f} |", flush=True)
                 result[what] = value
     print(f"\n{json.dumps(result)}")
 

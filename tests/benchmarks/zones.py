@@ -51,13 +51,13 @@ FIGURES = {
     "beside_flood_ms": ("the same beside a flood, ms", "{:,.1f}"),
     "flood_mbit": ("the flood, Mbit/s", "{:.1f}"),
 }
-# A figure of zones, the system and figure that it is divided by, and the highest ratio.
-GOALS = [
-    ("idle_bytes_per_second", "mesh", "idle_bytes_per_second", 0.05),
-    ("bytes_per_message", "mesh", "bytes_per_message", 0.16),
-    ("bytes_per_message", "nats", "bytes_per_message", 1.3),
-    ("loaded_cores", "nats", "loaded_cores", 1.0),
-    ("beside_flood_ms", "zones", "alert_p99_ms", 5.0),
+# A figure of zones, and the system and figure that it is divided by.
+RATIOS = [
+    ("idle_bytes_per_second", "mesh", "idle_bytes_per_second"),
+    ("bytes_per_message", "mesh", "bytes_per_message"),
+    ("bytes_per_message", "nats", "bytes_per_message"),
+    ("loaded_cores", "nats", "loaded_cores"),
+    ("beside_flood_ms", "zones", "alert_p99_ms"),
 ]
 
 
@@ -159,10 +159,10 @@ def main() -> None:
     for system, figures in medians.items():
         print(f"| {system} |", " | ".join(FIGURES[name][1].format(value) for name, value in figures.items()), "|")
     print()
-    for figure, other, divisor, goal in GOALS:
+    for figure, other, divisor in RATIOS:
         if "zones" in medians and other in medians:
             ratio = medians["zones"][figure] / medians[other][divisor]
-            print(f"- {figure}: {ratio:.3f} of {other}'s {divisor}; goal {goal}: {'met' if ratio <= goal else 'missed'}")
+            print(f"- {figure}: {ratio:.3f} of {other}'s {divisor}")
     for system, figures in medians.items():
         print(json.dumps({"benchmark": "zones", "system": system, **figures}))
 

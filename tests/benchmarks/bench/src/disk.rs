@@ -37,7 +37,7 @@ const CASES: [Case; 4] = [
         ..Case::new(16, 128)
     },
 ];
-/// The case for which goals are set: many publishers.
+/// The case whose ratios are reported: many publishers.
 const MANY: usize = 1;
 /// Number and payload size of the messages that are read back.
 const REPLAYS: [(usize, usize); 2] = [(200_000, 128), (50_000, 1024)];
@@ -158,7 +158,7 @@ fn report_stored(results: &Results, server: Option<&str>, report: &mut Report) {
         }
         report.table(&rows);
     }
-    report_goals(results, report);
+    report_ratios(results, report);
 }
 
 /// Name, unit, where it is in a result, and how it is shown.
@@ -175,13 +175,13 @@ const METRICS: [Metric; 2] = [
 ];
 
 /// Compares the rates with many publishers, pass by pass.
-fn report_goals(results: &Results, report: &mut Report) {
+fn report_ratios(results: &Results, report: &mut Report) {
     let many = |wanted: System| {
         let cases = results.stored.iter().find(|(system, _)| *system == wanted);
         cases.and_then(|(_, cases)| cases.get(MANY))
     };
-    let mut rows = vec![cells(["256 publishers of 128 B", "compared with", "ratio", "goal"])];
-    for (theirs, goal) in [(System::JetStreamSynced, 10.0), (System::JetStream, 1.0)] {
+    let mut rows = vec![cells(["256 publishers of 128 B", "compared with", "ratio"])];
+    for theirs in [System::JetStreamSynced, System::JetStream] {
         for ours in [System::Embedded, System::Program] {
             let Some((ours_stored, theirs_stored)) = many(ours).zip(many(theirs)) else {
                 continue;
@@ -190,10 +190,9 @@ fn report_goals(results: &Results, report: &mut Report) {
             let ratios: Spread = passes
                 .map(|(ours, theirs)| ours.messages_per_s / theirs.messages_per_s)
                 .collect();
-            let verdict = format!("≥ {goal}: {}", if ratios.median >= goal { "met" } else { "missed" });
             let measurement = Measurement::new(ours.name(), "ratio", "1", ratios);
             let ratio = report.cell(measurement.with("compared_with", theirs.name()), hundredths);
-            rows.push(cells([ours.name(), theirs.name(), &ratio, &verdict]));
+            rows.push(cells([ours.name(), theirs.name(), &ratio]));
         }
     }
     if rows.len() > 1 {

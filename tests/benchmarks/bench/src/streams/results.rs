@@ -9,20 +9,19 @@ use bellwether_tests::benchmark::{
 use super::system::System;
 use super::{expect, read};
 
-/// Each row: a metric, Bellwether, the system beside it, and the goal for their ratio.
-const COMPARISONS: [(Metric, System, System, Goal); 8] = {
-    use Goal::{AtLeast, AtMost};
+/// Each row: a metric, Bellwether, and the system beside it.
+const COMPARISONS: [(Metric, System, System); 8] = {
     use System::{Home, Postgres};
     let (default, synced) = (System::JetStream, System::JetStreamSynced);
     [
-        (Metric::Appends, Home, synced, AtLeast(4.0)),
-        (Metric::Appends, Home, Postgres, AtLeast(2.0)),
-        (Metric::Topic, Home, Postgres, AtMost(1.0)),
-        (Metric::Consumed, Home, default, AtLeast(1.0)),
-        (Metric::Get, Home, default, AtMost(1.2)),
-        (Metric::Put, Home, default, AtMost(1.2)),
-        (Metric::Put, Home, synced, AtMost(1.2)),
-        (Metric::Memory, Home, default, AtMost(0.5)),
+        (Metric::Appends, Home, synced),
+        (Metric::Appends, Home, Postgres),
+        (Metric::Topic, Home, Postgres),
+        (Metric::Consumed, Home, default),
+        (Metric::Get, Home, default),
+        (Metric::Put, Home, default),
+        (Metric::Put, Home, synced),
+        (Metric::Memory, Home, default),
     ]
 };
 
@@ -38,12 +37,6 @@ pub(super) enum Metric {
     Move(u64),
     /// Longest wait of an append during such a move.
     WaitInMove(u64),
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Goal {
-    AtLeast(f64),
-    AtMost(f64),
 }
 
 /// The values of each pass, in the order of their first measurement.
@@ -81,17 +74,6 @@ impl Metric {
     }
 }
 
-impl Goal {
-    /// The goal, and whether a ratio meets it.
-    fn verdict(self, ratio: f64) -> String {
-        let (bound, is_met) = match self {
-            Self::AtLeast(least) => (format!("≥ {least}"), ratio >= least),
-            Self::AtMost(most) => (format!("≤ {most}"), ratio <= most),
-        };
-        format!("{bound}: {}", if is_met { "met" } else { "**not met**" })
-    }
-}
-
 impl Results {
     /// Adds the value of the next pass.
     pub(super) fn add(&mut self, metric: Metric, system: System, value: f64) {
@@ -117,11 +99,11 @@ impl Results {
         }
         report.table(&rows);
 
-        let mut rows = vec![cells(["measured", "system", "beside", "ratio", "goal"])];
-        for (metric, system, beside, goal) in COMPARISONS {
+        let mut rows = vec![cells(["measured", "system", "beside", "ratio"])];
+        for (metric, system, beside) in COMPARISONS {
             if let Some(ratio) = self.ratio(metric, system, beside) {
                 let names = [metric.to_string(), system.to_string(), beside.to_string()];
-                rows.push([&names[..], &[ratio.shown(hundredths), goal.verdict(ratio.median)]].concat());
+                rows.push([&names[..], &[ratio.shown(hundredths)]].concat());
             }
         }
         if rows.len() > 1 {
@@ -141,17 +123,11 @@ mod tests {
         for (own, other) in [(10.0, 2.0), (30.0, 10.0), (20.0, 1.0)] {
             results.add(Metric::Appends, System::Home, own);
             results.add(Metric::Appends, System::Postgres, other);
-            results.add(Metric::Topic, System::Home, own);
-            results.add(Metric::Topic, System::Postgres, other);
         }
         let mut report = Report::new("streams", serde_json::Value::Null);
         results.add_to_report(&mut report);
         let text = report.to_string();
-        assert!(text.contains("| PostgreSQL | 5.00 (3.00–20.00) | ≥ 2: met |"), "{text}");
-        assert!(
-            text.contains("| PostgreSQL | 5.00 (3.00–20.00) | ≤ 1: **not met** |"),
-            "{text}"
-        );
+        assert!(text.contains("| PostgreSQL | 5.00 (3.00–20.00) |"), "{text}");
         assert!(!text.contains("JetStream"), "{text}");
     }
 }
