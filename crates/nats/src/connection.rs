@@ -36,7 +36,7 @@ pub(crate) type UrlsWatch = tokio::sync::watch::Receiver<Urls>;
 /// Serves a client until either side ends the connection. When `stop` is cancelled, the client is notified, and
 /// disconnected `disconnect_after` later.
 pub(crate) async fn serve(
-    client: Client,
+    client: &mut Client,
     socket: impl AsyncRead + AsyncWrite + Unpin,
     urls: UrlsWatch,
     stop: CancellationToken,
@@ -58,22 +58,22 @@ pub(crate) async fn serve(
     let served = poll_fn(|context| {
         let served = connection.poll(context);
         charge.set(connection.client.unwritten());
-        connection.events.resume_ticks(&mut connection.client);
+        connection.events.resume_ticks(connection.client);
         served
     });
     let served = served.await;
-    let Connection { mut client, socket, .. } = connection;
+    let Connection { client, socket, .. } = connection;
     // Ending thousands of subscriptions takes a while, so other clients have their turns in between.
     while client.drop_next_subscription() {
         poll_fn(|context| client.turn.poll_next(context)).await;
     }
     if served.is_ok() {
-        let _ = timeout(CLOSE_WITHIN, close(&mut client, socket)).await;
+        let _ = Box::pin(timeout(CLOSE_WITHIN, close(client, socket))).await;
     }
 }
 
-struct Connection<S> {
-    client: Client,
+struct Connection<'a, S> {
+    client: &'a mut Client,
     socket: S,
     input: BytesMut,
     read_bytes: usize,
@@ -88,12 +88,12 @@ struct Connection<S> {
     events: Events,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
     /// Serves the client until there is nothing left to do, or its turn is over. Ready when the node ends the
     /// connection, or with an error when it is lost.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.client.turn.poll_next(context));
-        if self.events.poll(&mut self.client, context) && self.input.is_empty() {
+        if self.events.poll(self.client, context) && self.input.is_empty() {
             (self.input, self.read_bytes, self.has_more_input) = (BytesMut::new(), QUIET_READ_BYTES, false);
         }
         loop {

@@ -16,6 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
@@ -251,36 +252,34 @@ impl AcceptedConnection {
         if self.is_over_limit {
             client.fail(Fault::Connections);
         }
-        let Some(tls) = tls.filter(|_| !self.is_over_limit) else {
-            return connection::serve(client, MovingStream::new(stream), urls, stop, disconnect_after).await;
-        };
-        // `INFO` is sent in plain text; the client's first byte then shows whether it starts TLS.
-        let info = client.output().to_vec();
-        match timeout(TLS_WITHIN, stream.write_all(&info)).await {
-            Ok(Ok(())) => client.on_written(info.len()),
-            _ => return,
-        }
-        let first = timeout(TLS_WITHIN, first_byte(&stream)).await;
-        match first {
-            Ok(Ok(TLS_HANDSHAKE)) => {
-                let accepting = TlsAcceptor::from(tls).accept(MovingStream::new(stream));
-                let Ok(accepted) = timeout(TLS_WITHIN, accepting).await else {
+        if let Some(tls) = tls.filter(|_| !self.is_over_limit) {
+            // `INFO` is sent in plain text; the client's first byte then shows whether it starts TLS.
+            let info = client.output().to_vec();
+            match timeout(TLS_WITHIN, stream.write_all(&info)).await {
+                Ok(Ok(())) => client.on_written(info.len()),
+                _ => return,
+            }
+            match timeout(TLS_WITHIN, first_byte(&stream)).await {
+                // TLS takes some KiB. In boxes, they are not part of each client without TLS.
+                Ok(Ok(TLS_HANDSHAKE)) => {
+                    if let Some(stream) = Box::pin(start_tls(tls.into(), stream)).await {
+                        connection::serve(&mut client, stream, urls, stop, disconnect_after).await;
+                    }
                     return;
-                };
-                match accepted {
-                    Ok(stream) => connection::serve(client, stream, urls, stop, disconnect_after).await,
-                    Err(err) => tracing::debug!(%err, "TLS handshake with a NATS client failed"),
                 }
-            }
-            Ok(Err(_)) => {}
-            Ok(Ok(_)) | Err(_) => {
-                if tls_required {
-                    client.fail(Fault::TlsRequired);
-                }
-                connection::serve(client, MovingStream::new(stream), urls, stop, disconnect_after).await;
+                Ok(Err(_)) => return,
+                Ok(Ok(_)) | Err(_) if tls_required => client.fail(Fault::TlsRequired),
+                Ok(Ok(_)) | Err(_) => {}
             }
         }
+        connection::serve(&mut client, MovingStream::new(stream), urls, stop, disconnect_after).await;
     }
+}
+
+async fn start_tls(tls: TlsAcceptor, stream: TcpStream) -> Option<Box<TlsStream<MovingStream>>> {
+    let accepted = timeout(TLS_WITHIN, tls.accept(MovingStream::new(stream))).await.ok()?;
+    let accepted = accepted.inspect_err(|err| tracing::debug!(%err, "TLS handshake with a NATS client failed"));
+    accepted.ok().map(Box::new)
 }
 
 async fn first_byte(stream: &TcpStream) -> io::Result<u8> {

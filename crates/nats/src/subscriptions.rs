@@ -76,16 +76,16 @@ impl Subscriptions {
     ) -> u64 {
         let number = self.next;
         self.next += 1;
-        let parts = parts
-            .into_iter()
-            .map(|subscription| self.parts.insert(Part::new(number, subscription)));
+        // `collect` would keep the memory of `parts`, which is far larger.
+        let mut keys = Vec::with_capacity(parts.len());
+        keys.extend(parts.into_iter().map(|part| self.parts.insert(Part::new(number, part))));
         let added = Entry {
             sid: sid.into(),
             pattern,
             queue: queue.map(Into::into),
             count: DeliveryCount::default(),
             has_push_error: false,
-            parts: parts.collect(),
+            parts: keys,
             _permit: permit,
         };
         self.by_sid.insert(sid.into(), number);
