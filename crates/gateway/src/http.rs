@@ -5,6 +5,7 @@ pub(crate) mod client;
 pub(crate) mod connection;
 pub(crate) mod cors;
 pub(crate) mod credentials;
+pub(crate) mod endless;
 pub(crate) mod guard;
 pub(crate) mod lingering;
 pub(crate) mod listener;

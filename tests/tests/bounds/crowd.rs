@@ -151,6 +151,30 @@ async fn subscriber(server: &Server, protocol: &str, user: usize) -> Http {
 }
 
 #[tokio::test]
+async fn an_idle_subscriber_takes_less_than_16_kib() {
+    const IDLE: usize = 200;
+    for protocol in ["HTTP", "WebSocket", "Phoenix", "NATS"] {
+        let server = server().await;
+        let prefix = if protocol == "NATS" { "$nats:user" } else { "user" };
+        let (peak, _crowd) = peak_of(async {
+            let mut crowd = Vec::new();
+            for user in 0..IDLE {
+                crowd.push(subscriber(&server, protocol, user).await);
+                // One after the other, since a request takes more until it is answered.
+                let topic = format!("{prefix}:{user}");
+                patiently("it has subscribed", async || {
+                    server.node.is_wanted(Instance::Events, &topic)
+                })
+                .await;
+            }
+            crowd
+        })
+        .await;
+        assert!(peak / IDLE < 16 * 1024, "{protocol}: {} bytes", peak / IDLE);
+    }
+}
+
+#[tokio::test]
 async fn subscribers_that_stall_stay_within_the_budget_and_a_reader_gets_everything() {
     for protocol in ["HTTP", "WebSocket", "Phoenix", "long polling", "NATS"] {
         let server = server().await;

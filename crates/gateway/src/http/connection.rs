@@ -1,8 +1,11 @@
-//! Serves one connection: its requests, and then the WebSocket that the last one may have opened.
+//! Serves one connection: its requests, and then the WebSocket or the endless answer that the last one may have opened.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::Router;
@@ -21,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use crate::http::client::{is_from_command_line, is_from_operator};
+use crate::http::endless::{Endless, RestOfBody, Takeover};
 use crate::http::lingering::{self, LentStream};
 use crate::http::listener::AcceptedConnection;
 use crate::http::output::{Answers, needed_mib};
@@ -77,23 +81,32 @@ async fn serve_client(
             return;
         }
     };
-    let (stream, returned) = LentStream::new(stream);
+    let (stream, mut returned) = LentStream::new(stream);
     let handover = Handover::new(stop.clone(), &address);
-    serve_requests(stream, peer, handover.clone(), router, idle, is_extra, &stop).await;
+    // Boxed, so that a subscriber does not keep its memory.
+    let rest = Box::pin(serve_requests(
+        stream,
+        peer,
+        handover.clone(),
+        router,
+        idle,
+        is_extra,
+        &stop,
+    ))
+    .await;
     if let Some(session) = handover.into_session() {
         session.await;
     }
-    let closing = async {
-        if let Ok(stream) = returned.await {
-            lingering::close(stream).await;
-        }
-    };
-    tokio::select! {
-        () = closing => {}
-        () = stop.cancelled() => {}
+    let Ok(mut stream) = returned.try_recv() else { return };
+    if let Some(rest) = rest
+        && let Err(err) = rest.write(&mut stream).await
+    {
+        return tracing::debug!(%err, "connection ended early");
     }
+    Box::pin(stop.run_until_cancelled(lingering::close(stream))).await;
 }
 
+/// Returns the rest of the last answer if that is [endless](Endless).
 async fn serve_requests(
     stream: LentStream,
     peer: Transport,
@@ -102,7 +115,7 @@ async fn serve_requests(
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: &CancellationToken,
-) {
+) -> Option<RestOfBody> {
     let (idle_timeout, header_timeout) = match is_extra {
         false => (IDLE_TIMEOUT, HEADER_TIMEOUT),
         true => (EXTRA_HEADER_TIMEOUT, EXTRA_HEADER_TIMEOUT),
@@ -113,8 +126,8 @@ async fn serve_requests(
         has_received: stream.has_received.clone(),
         header_timeout,
     };
-    let (stopping, is_subscriber) = (stop.clone(), Arc::new(AtomicBool::new(false)));
-    let has_subscribed = is_subscriber.clone();
+    let (is_flushed, takeover) = (stream.is_flushed.clone(), Takeover::default());
+    let (stopping, taking_over) = (stop.clone(), takeover.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (uri, needed_mib) = (request.uri(), needed_mib(&request));
         let stays = needed_mib.is_some() && STAYING_PATHS.iter().any(|beginning| uri.path().starts_with(beginning));
@@ -125,7 +138,7 @@ async fn serve_requests(
         };
         // An operator has to see why the node has no room.
         let needed_mib = needed_mib.filter(|mib| *mib > 0 || stays || !is_from_command_line(request.headers()));
-        has_subscribed.store(request.uri().path() == "/v1/subscribe", Ordering::Relaxed);
+        let (takeover, version) = (taking_over.clone(), request.version());
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(handover.clone());
         let served = admitted.map(|()| router.call(request));
@@ -135,7 +148,11 @@ async fn serve_requests(
                 Ok(served) => answers.counted(needed_mib, served).await,
                 Err(err) => err.into_response(),
             };
-            if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            let is_endless = response.extensions().get::<Endless>().is_some();
+            if is_endless {
+                response = response.map(|body| takeover.first_part(body, version));
+            }
+            if (is_last || is_endless) && response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 response
                     .headers_mut()
                     .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -152,24 +169,25 @@ async fn serve_requests(
         .max_buf_size(CONNECTION_BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
-    let mut connection = Box::pin(connection);
     let closing = async {
         stop.cancelled().await;
-        // The next request of a subscriber only subscribes again.
-        if !is_subscriber.load(Ordering::Relaxed) {
-            sleep(LAST_REQUEST_WITHIN).await;
-        }
+        sleep(LAST_REQUEST_WITHIN).await;
     };
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = closing => {
+    let (mut connection, mut closing, mut is_closing) = (pin!(connection), pin!(closing), false);
+    poll_fn(|context| {
+        if !is_closing && closing.as_mut().poll(context).is_ready() {
+            is_closing = true;
             connection.as_mut().graceful_shutdown();
-            connection.as_mut().await
         }
-    };
-    if let Err(err) = ended {
-        tracing::debug!(%err, "connection ended early");
-    }
+        if let Poll::Ready(ended) = connection.as_mut().poll(context) {
+            let _ = ended.inspect_err(|err| tracing::debug!(%err, "connection ended early"));
+            return Poll::Ready(None);
+        }
+        // What hyper has not written would be lost with it.
+        let rest = is_flushed.load(Ordering::Relaxed).then(|| takeover.take());
+        rest.flatten().map_or(Poll::Pending, |rest| Poll::Ready(Some(rest)))
+    })
+    .await
 }
 
 fn too_many_connections(places: usize) -> Refusal {

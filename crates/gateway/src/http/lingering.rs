@@ -31,6 +31,8 @@ pub(crate) struct LentStream {
     returned: Option<oneshot::Sender<Box<dyn Stream>>>,
     /// Set whenever something is received from the client.
     pub(crate) has_received: Arc<AtomicBool>,
+    /// Whether a flush has ended since the last attempt to write.
+    pub(crate) is_flushed: Arc<AtomicBool>,
 }
 
 impl LentStream {
@@ -41,6 +43,7 @@ impl LentStream {
             stream: Some(stream),
             returned: Some(sender),
             has_received: Arc::default(),
+            is_flushed: Arc::default(),
         };
         (this, returned)
     }
@@ -96,11 +99,14 @@ impl AsyncRead for LentStream {
 
 impl AsyncWrite for LentStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.is_flushed.store(false, Ordering::Relaxed);
         self.stream()?.poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.stream()?.poll_flush(context)
+        ready!(self.stream()?.poll_flush(context))?;
+        self.is_flushed.store(true, Ordering::Relaxed);
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -112,6 +118,7 @@ impl AsyncWrite for LentStream {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.is_flushed.store(false, Ordering::Relaxed);
         self.stream()?.poll_write_vectored(context, parts)
     }
 

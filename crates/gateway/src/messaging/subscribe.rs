@@ -5,13 +5,14 @@ use std::str::FromStr;
 
 use axum::Extension;
 use axum::http::HeaderMap;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bellwether::{Instance, Node};
 use bellwether_delivery::{
     Beginning, BeginningError, ClientSubscription, Handover, Reason, Refusal, SubscriptionFilter,
 };
 use bellwether_text::with_causes;
 
+use crate::http::endless::Endless;
 use crate::http::request::{Call, accepts_sse, query_flag};
 use crate::http::stream;
 use crate::http::stream_format::StreamFormat;
@@ -88,7 +89,8 @@ pub(crate) async fn subscribe(
         .session
         .map(|(store, name)| NamedSession::start(&api.node, store, name));
     let deliveries = Deliveries::new(subscription, report, session, (*search, request.has_records), &client);
-    Ok(stream::respond(deliveries, request.format, &client))
+    let endless = (!is_finite).then_some(Extension(Endless));
+    Ok((endless, stream::respond(deliveries, request.format, &client)).into_response())
 }
 
 struct SubscribeRequest {

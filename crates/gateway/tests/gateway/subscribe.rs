@@ -2,9 +2,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether::Instance;
-use bellwether_tests::deadline::until;
+use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::json::AssertHas;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::server::TestServer;
 
@@ -295,4 +297,37 @@ async fn a_pattern_with_wildcards_of_other_systems_gets_a_warning_with_the_right
         warning.contains("`orders.#`") && warning.ends_with("write `orders:*`"),
         "{warning}"
     );
+}
+
+/// nginx speaks HTTP/1.0 to a node unless it is told otherwise.
+#[tokio::test]
+async fn a_stream_has_chunks_only_in_http_1_1_and_follows_the_earlier_answers_of_its_connection() {
+    let server = TestServer::start().await;
+    for (version, earlier, end) in [
+        ("1.0", "", "}\n"),
+        ("1.1", "GET /healthz HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n", "}\n\r\n"),
+    ] {
+        let mut stream = TcpStream::connect(server.addr).await.unwrap();
+        let request = format!("{earlier}GET /v1/subscribe?pattern=events/t HTTP/{version}\r\nhost: 127.0.0.1\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut received = String::new();
+        let mut read_past = async |word: &str| {
+            while !(received.contains(word) && received.ends_with(end)) {
+                received.push(soon(word, stream.read_u8()).await.unwrap().into());
+            }
+            std::mem::take(&mut received)
+        };
+        let beginning = read_past("subscribed").await;
+        assert_eq!(beginning.matches(" 200 OK").count(), 1 + earlier.len().min(1));
+        server.publish(Instance::Events, "t", "later");
+        let next = read_past("later").await;
+        let line = match next.split_once("\r\n") {
+            Some((size, chunk)) => &chunk[..usize::from_str_radix(size, 16).unwrap()],
+            None => &next,
+        };
+        assert!(line.ends_with('\n'), "{next}");
+        assert_eq!(serde_json::from_str::<Value>(line).unwrap()["payload"], "later");
+        drop(stream);
+        until("it has unsubscribed", || !server.node.is_wanted(Instance::Events, "t")).await;
+    }
 }
