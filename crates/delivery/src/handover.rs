@@ -97,7 +97,7 @@ impl std::fmt::Debug for Handover {
     }
 }
 
-/// A request for a WebSocket. If a request is none, the rejection says what it lacks.
+/// A request for a WebSocket. For any other request, the rejection says what is missing.
 #[derive(Debug)]
 pub struct Upgrade {
     connection: OnUpgrade,

@@ -29,7 +29,7 @@ tokio::task_local! {
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) memory: Arc<ClientMemory>,
-    /// Bytes of output and unfinished input so far: all, and those that are no longer held.
+    /// Bytes of output and unfinished input that were ever charged, and that were released again.
     charged: AtomicU64,
     released: AtomicU64,
 }
