@@ -42,6 +42,8 @@ pub use crate::rules::paging::{Paging, Verdict};
 pub use crate::rules::peer_troubles::turn;
 pub use crate::rules::silences::SilenceError;
 
+/// Name of the list of alerts among the records that nodes share.
+pub(crate) const SHARED_AS: &str = "alerts";
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
 /// of them, so without a budget, the alerts about an overload would add to it.
 const SHARING: Budget = Budget::new(Duration::from_millis(10), 0);

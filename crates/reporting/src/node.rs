@@ -243,7 +243,7 @@ impl AllParts for State {
     fn on_refused(&self, instance: Instance, draft: &Draft, err: &PublishError) {
         if instance == Instance::Alerts && matches!(err, PublishError::Storage(_)) {
             let changed = alerts::apply_unstored(&self.alerts, draft);
-            self.context.share_now(agreement::ALERTS, changed);
+            self.context.share_now(alerts::SHARED_AS, changed);
         }
     }
 

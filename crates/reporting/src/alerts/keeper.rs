@@ -102,8 +102,8 @@ impl Keeper {
         self.observe(problem, false);
     }
 
-    /// Like [`hold`](Self::hold), but first ends an open alert whose context has another value in `field`. An open alert keeps
-    /// its title, and never gets less severe.
+    /// Like [`hold`](Self::hold), but first ends an open alert whose context has another value in `field`. An open alert never
+    /// gets less severe, and its subscribers are not told of a new title.
     pub fn hold_anew_if_differs(&self, field: &str, problem: Problem) {
         let (kind, subject) = (problem.kind, fitted(problem.kind, &problem.subject));
         let listed = self.with(kind, |kept| self.listed(kept, kind, &subject));
@@ -292,6 +292,13 @@ impl Keeper {
             }
             if self.publish_alert(&problem, Audience::Mesh) {
                 held.on_raised(now);
+            }
+        }
+        // The title about lost nodes says who was lost, and not who is still missing.
+        if situation.listed.is_some_and(|listed| listed.is_ours) && kind != Kind::NodesLost {
+            let alerts = self.node.state.book.lock().count();
+            if let Some(repeats) = held.take_revision(alerts, now) {
+                self.revise(&kind.key(subject), &held.problem, repeats);
             }
         }
         if kind.row().course == Course::Event && held.listed_at().is_some() {

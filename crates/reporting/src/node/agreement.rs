@@ -7,11 +7,11 @@ use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Statement}
 use bellwether_message::Source;
 
 use super::State;
+use crate::alerts::SHARED_AS as ALERTS;
 use crate::log_bridge::LOG_FILTERS;
 use crate::subsystems::SUBSYSTEMS;
 
-/// Names of the lists of records.
-pub(super) const ALERTS: &str = "alerts";
+/// Name of a list of records.
 const SUBSCRIPTIONS: &str = "subscriptions";
 
 /// Starts when the integration is first enabled, as the collection of alerts does. Without it, the node has nothing to

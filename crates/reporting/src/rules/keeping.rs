@@ -13,6 +13,12 @@ const CAUSE_COMES_WITHIN: Duration = Duration::from_secs(60);
 const LOOKED_AGAIN_WITHIN: Duration = Duration::from_secs(10);
 /// Interval at which a warning is repeated. More severe alerts escalate instead.
 const REMIND_EVERY: Duration = Duration::from_hours(24);
+/// Shortest time between two revisions of an alert's figures.
+const REVISE_EVERY: Duration = Duration::from_secs(10);
+/// With many alerts, each makes that time this long, so that all nodes together share ten revisions in a second at most.
+const REVISING_PER_ALERT: Duration = Duration::from_millis(100);
+/// An unchanged revision is shared again after this many periods, for the nodes that have missed it.
+const REPEAT_AFTER: u32 = 12;
 
 /// What a problem follows from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +88,8 @@ pub struct Held {
     doubted_until: Duration,
     /// `None` until it has had an alert.
     alerted: Option<Alerted>,
+    /// When its figures were last compared with those of its alert, and how often that was done.
+    revised: (Duration, u32),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -101,6 +109,7 @@ impl Held {
             unexplained_since: now,
             doubted_until: Duration::ZERO,
             alerted: None,
+            revised: (now, 0),
         }
     }
 
@@ -130,6 +139,17 @@ impl Held {
         let reminds = listed.is_ours && listed.severity < Severity::Error && self.problem.observed_at.is_none();
         let is_worse = self.problem.severity > listed.severity;
         (self.is_news || is_worse || (reminds && now >= raised_at + REMIND_EVERY + *turn)).then_some(Step::Raise)
+    }
+
+    /// Whether the figures of its alert are due to be revised, and then whether to share them even if they are unchanged. `alerts`
+    /// is the number of alerts in the mesh.
+    pub fn take_revision(&mut self, alerts: usize, now: Duration) -> Option<bool> {
+        let (at, count) = self.revised;
+        let period = REVISE_EVERY.max(REVISING_PER_ALERT.saturating_mul(alerts.try_into().unwrap_or(u32::MAX)));
+        (now >= at + period).then(|| {
+            self.revised = (now, count.wrapping_add(1));
+            count.is_multiple_of(REPEAT_AFTER)
+        })
     }
 
     /// Records that the alert was published.

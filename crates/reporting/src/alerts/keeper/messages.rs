@@ -6,6 +6,7 @@ use bellwether_problems::{About, Kind, Problem};
 use serde_json::{Value, json};
 
 use super::Keeper;
+use crate::alerts::SHARED_AS;
 use crate::alerts::collection::apply_own;
 use crate::integration::{Integration, Sent};
 
@@ -74,6 +75,18 @@ impl Keeper {
         }
         let title = title(problem, self.node.id());
         self.send(integration, (alert_type.name(), problem.severity), &title, context)
+    }
+
+    /// Shows the present figures in the lists of all nodes. No message on `alerts` does that: subscribers, and the senders of
+    /// earlier releases, would take it for a further alert.
+    pub(super) fn revise(&self, key: &str, problem: &Problem, repeats: bool) {
+        let (state, own) = (&self.node.state, self.node.id());
+        let present = (&*title(problem, own), &problem.context);
+        let revised = state
+            .book
+            .lock()
+            .revise((key, own.as_str()), present, repeats, state.now());
+        self.node.share_now(SHARED_AS, Vec::from_iter(revised));
     }
 
     /// Returns whether the end was published.

@@ -77,6 +77,26 @@ pub struct Alert {
     pub at: Moment,
 }
 
+/// What the reporter of an alert has observed since it raised the alert. Nodes share it as this JSON. It only changes what
+/// people are shown, and is not in the digest: nodes up to 0.6.0 drop it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Revision {
+    /// The higher number wins.
+    pub(super) number: u64,
+    pub(super) title: String,
+    /// The fields of the context that have measured values.
+    pub(super) figures: Map<String, Value>,
+}
+
+impl Revision {
+    pub(super) fn new(number: u64, title: &str, mut figures: Map<String, Value>) -> Self {
+        figures.retain(|name, value| value.is_number() || name == "series");
+        trim_fields(&mut figures, MAX_CONTEXT_BYTES);
+        let title = shortened(title, MAX_TEXT_BYTES).to_owned();
+        Self { number, title, figures }
+    }
+}
+
 named! {
     /// State of an alert.
     pub enum AlertState {

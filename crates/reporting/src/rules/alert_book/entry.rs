@@ -185,6 +185,18 @@ impl<'a> Entry<'a> {
             (alert.title, alert.context) = (latest.title.clone(), latest.context.clone());
             (node.title, node.context) = (latest.title.clone(), latest.context.clone());
         }
+        for node in &mut nodes {
+            if let Some(revision) = self
+                .latest_about(&node.node)
+                .and_then(|raised| raised.revision.as_ref())
+            {
+                node.title.clone_from(&revision.title);
+                node.context.extend(revision.figures.clone());
+                if node.node == alert.affected() {
+                    (alert.title, alert.context) = (node.title.clone(), node.context.clone());
+                }
+            }
+        }
         let broken = nodes.iter().find(|node| !node.has_recovered);
         if let Some(other) = broken.filter(|broken| broken.node != alert.affected()) {
             (alert.affected_node, alert.context) = (Some(other.node.clone()), other.context.clone());
@@ -221,6 +233,14 @@ impl<'a> Entry<'a> {
             context: alert.context,
             nodes,
             node: alert.node,
+        }
+    }
+
+    /// The last alert about a node.
+    pub(super) fn latest_about(&self, node: &str) -> Option<&'a Raised> {
+        match self.raised.iter().any(|raised| raised.alert.is_per_node) {
+            true => self.raised.iter().rfind(|raised| raised.alert.affected() == node),
+            false => Some(self.latest),
         }
     }
 

@@ -16,7 +16,7 @@ use bellwether_catalogue::alert::{Level, is_one_for_all_nodes};
 
 use self::expiry::Unlisted;
 use super::KEEP_ENDS;
-use super::alert::{Acknowledgement, Alert, Moment};
+use super::alert::{Acknowledgement, Alert, Moment, Revision};
 use super::entry::Entry;
 use super::recoveries::{Failure, MAX_NODES, Recoveries};
 
@@ -55,6 +55,8 @@ pub(super) struct End {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Raised {
     pub(super) alert: Alert,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) revision: Option<Box<Revision>>,
     #[serde(default)]
     pub(super) ack: Option<Acknowledgement>,
     /// When the latest acknowledgement was published, which need not be the one that prevails.
@@ -275,6 +277,7 @@ impl Record {
 impl Raised {
     pub(super) fn new(alert: Alert, now: Duration) -> Self {
         Self {
+            revision: None,
             ack: None,
             last_ack: None,
             counted_nodes: BTreeMap::new(),
@@ -333,6 +336,8 @@ impl Raised {
             Ordering::Greater => {}
         }
         self.alert.is_per_node |= other.alert.is_per_node;
+        let revisions = other.revision.into_iter().chain(self.revision.take());
+        self.revision = revisions.max_by_key(|revision| revision.number);
         self.count_nodes(
             other
                 .counted_nodes

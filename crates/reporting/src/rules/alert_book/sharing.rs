@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use bellwether_message::Digest;
+use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
-use super::alert::MAX_KEY_BYTES;
+use super::alert::{MAX_KEY_BYTES, Revision};
 use super::record::{Raised, Record};
-use super::{AlertBook, MAX_ALERTS, is_alert_id};
+use super::{AlertBook, MAX_ALERTS, MAX_TEXT_BYTES, is_alert_id};
 
 /// A node's record of one key, for other nodes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -38,6 +40,38 @@ impl AlertBook {
             .flatten()
             .filter_map(shared)
             .collect()
+    }
+
+    /// Gives the alert of `node` with this key its present title and figures. Returns the record for other nodes if the title has
+    /// changed, or if `repeats` asks for an earlier revision once more.
+    pub(crate) fn revise(
+        &mut self,
+        (key, node): (&str, &str),
+        (title, context): (&str, &Map<String, Value>),
+        repeats: bool,
+        now: Duration,
+    ) -> Option<SharedRecord> {
+        let entry = self.entries_of(key).filter(|entry| !entry.is_over()).last()?;
+        let latest = entry.latest_about(node)?;
+        let shown = match &latest.revision {
+            Some(revision) => &revision.title,
+            None if latest.alert.is_update() || latest.alert.affected() != entry.named_by.alert.affected() => {
+                &latest.alert.title
+            }
+            None => &entry.named_by.alert.title,
+        };
+        if shown == shortened(title, MAX_TEXT_BYTES) && !(repeats && latest.revision.is_some()) {
+            return None;
+        }
+        let number = latest.revision.as_ref().map_or(0, |last| last.number.saturating_add(1));
+        let alert_id = latest.alert.alert_id.clone();
+        // The index has nothing that this changes.
+        let record = self.records.get_mut(key)?;
+        record.with_id(&alert_id)?.revision = Some(Revision::new(number, title, context.clone()).into());
+        Some(SharedRecord {
+            key: key.to_owned(),
+            record: record.clone().with_ages(now),
+        })
     }
 
     /// Adds another node's record of a key.
@@ -79,6 +113,11 @@ impl AlertBook {
     /// Number of keys that the book knows, with an alert or only with an end.
     pub fn len(&self) -> usize {
         self.records.len()
+    }
+
+    /// Number of alerts, also of those that are over.
+    pub(crate) fn count(&self) -> usize {
+        self.index.alerts
     }
 
     /// Whether the book knows nothing that another node could learn.
