@@ -18,7 +18,8 @@ use crate::{on_call, webhook};
 
 /// How often it is checked to which endpoints this node sends, besides after each change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Time in which a node that has started learns to which endpoints others can send. Earlier, two would send the same.
+/// Time in which a node that has started, or has got an on-call service, learns which other nodes can send. Earlier, each would
+/// send the same.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// A lasting node pages after this time even if it has not joined: the other hosts may never return.
 const PAGES_ALONE_AFTER: Duration = Duration::from_secs(30);
@@ -42,10 +43,11 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     let mut refused: BTreeMap<EndpointName, GroupError> = BTreeMap::new();
     let mut standby = Standby::default();
     let mut problems = Problems::default();
+    let mut known_since = BTreeMap::new();
     let mut changes = inner.shared.changes();
     let mut checks = inner.node.interval(CHECK_EVERY);
     while !stop.is_cancelled() {
-        let assigned = assigned(&inner, &mut standby);
+        let assigned = assigned(&inner, &mut standby, &mut known_since);
         problems.report(&inner);
         running.retain(|name, running| {
             // If a task has ended by itself, all are started again. New ones begin once the old ones have ended: both
@@ -86,9 +88,16 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     }
 }
 
-/// The endpoints to which this node sends now.
-fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assignment> {
-    let known = inner.assignments();
+/// The endpoints to which this node sends now. `known_since` has the uptime at which it got each endpoint.
+fn assigned(
+    inner: &Inner,
+    standby: &mut Standby,
+    known_since: &mut BTreeMap<EndpointName, Duration>,
+) -> BTreeMap<EndpointName, Assignment> {
+    let (known, now) = (inner.assignments(), inner.node.uptime());
+    let since = |name: &EndpointName| (name.clone(), known_since.get(name).copied().unwrap_or(now));
+    *known_since = known.keys().map(since).collect();
+    let is_new = |name: &EndpointName| now < known_since[name] + SETTLE_TIME && inner.node.living().len() > 1;
     let mut served = inner.served();
     standby.check(inner, &known, &mut served);
     inner.shared.serve(served);
@@ -102,7 +111,7 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     // A node that stops is not ready, and still sends to its webhooks.
     let is_stopping = inner.stop_on_call.is_cancelled();
     let may_send = |name: &EndpointName, assignment: &Assignment| match assignment.routed.endpoint.kind.is_on_call() {
-        true => !is_stopping && (has_settled || pages_alone(inner)),
+        true => !is_stopping && !is_new(name) && (has_settled || pages_alone(inner)),
         false => inner.is_on(name) && (is_stopping || has_settled),
     };
     known

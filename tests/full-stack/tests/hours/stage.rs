@@ -74,6 +74,18 @@ pub(crate) async fn play(layout: Layout, hosts: usize, story: &[Step]) -> Result
     Ok(())
 }
 
+fn on_call_services(names: &[&str]) -> Settings {
+    let fields = json!({"kind": "pagerduty", "url": "http://pager.test", "secrets": ["key"]});
+    let endpoint = Endpoint::from_fields(None, fields.as_object().unwrap().clone()).unwrap();
+    Settings {
+        endpoints: names
+            .iter()
+            .map(|name| (name.parse().unwrap(), endpoint.clone()))
+            .collect(),
+        ..Settings::default()
+    }
+}
+
 impl Stage {
     async fn new(layout: Layout, hosts: usize) -> Self {
         let mut stage = Self {
@@ -251,12 +263,7 @@ impl Stage {
     }
 
     async fn start(&mut self, hosts: &[usize]) {
-        let fields = json!({"kind": "pagerduty", "url": "http://pager.test", "secrets": ["key"]});
-        let endpoint = Endpoint::from_fields(None, fields.as_object().unwrap().clone()).unwrap();
-        let settings = Settings {
-            endpoints: [("duty".parse().unwrap(), endpoint)].into(),
-            ..Settings::default()
-        };
+        let settings = on_call_services(&["duty"]);
         for host in hosts {
             self.fleet.host(*host).gossip_interval = Some(GOSSIP_INTERVAL);
             self.truth.layout.configure(*host, self.fleet.host(*host));

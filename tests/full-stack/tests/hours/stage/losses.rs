@@ -153,3 +153,19 @@ fn a_node_that_has_not_joined_pages_after_30_s_and_stays_unready() {
         }
     });
 }
+
+#[test]
+fn a_service_that_all_nodes_get_during_an_alert_is_sent_its_page_once() {
+    play(5, async |stage| {
+        let program = stage.fleet.node(1).integration();
+        program
+            .broadcast_alert("payout", "critical", "text", json!({}))
+            .unwrap();
+        sleep(5 * SECOND).await;
+        for (endpoints, _) in stage.endpoints.values() {
+            endpoints.configure(super::on_call_services(&["duty", "further"]));
+        }
+        sleep(20 * SECOND).await;
+        assert_eq!(stage.pager.lock().requests.len(), 2);
+    });
+}
