@@ -51,12 +51,16 @@ fn check_kind(node: &ServicesPart, kind: Kind, troubles: &mut Troubles) {
     }
     troubles.retain(|service, trouble| table.lock().has(service) && !trouble.is_over(now));
     for service in unwell.keys() {
-        troubles
+        let trouble = troubles
             .entry(service.clone())
             .or_insert_with(|| match has_alert(kind, service) {
                 true => Trouble::alerted(now),
                 false => Trouble::default(),
             });
+        // A failure that becomes a degradation is not over, so the warning has to be there when the failure ends.
+        if kind == Kind::ServiceDegraded && has_alert(Kind::ServiceHealthFailure, service) {
+            trouble.skip_grace(grace_of(service));
+        }
     }
     troubles.retain(|service, _| !grace_of(service).is_zero());
     let (mut due, mut problems) = (BTreeSet::new(), Vec::new());

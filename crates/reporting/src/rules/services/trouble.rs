@@ -41,6 +41,11 @@ impl Trouble {
         }
     }
 
+    /// Lets the next failed check raise the alert at once.
+    pub(crate) fn skip_grace(&mut self, grace: Duration) {
+        self.failed_for = self.failed_for.max(grace);
+    }
+
     /// Records a check. Returns whether the service should have an alert.
     pub fn on_check(&mut self, is_failing: bool, grace: Duration, now: Duration) -> bool {
         let passed = now.saturating_sub(self.failed_at);
