@@ -126,7 +126,7 @@ impl OnCall {
     /// Sends one request. `None` if this node has stopped being the sender while it waited for a connection.
     async fn send(&mut self, mut notices: Vec<Notice>, tries: u32) -> Option<Next> {
         let id = rand::random();
-        notice::prepare(&self.sending.routed, &mut notices, &self.comparison.known, id);
+        notice::prepare(&self.sending.routed, &mut notices, id);
         let notices = notices.as_slice();
         let (sending, first, began) = (&*self.sending, &notices.first()?.incident, Instant::now());
         let subject = Subject {

@@ -25,6 +25,7 @@ pub mod notice;
 pub mod pace;
 pub mod received;
 pub(crate) mod remembered;
+pub(crate) mod sequel;
 pub mod signature;
 pub(crate) mod told;
 pub mod turn;

@@ -92,7 +92,7 @@ fn requests(node: &Node, name: &EndpointName, routed: &Routed) -> Result<Vec<(He
         let requests = [Event::Trigger, Event::Resolve].into_iter().map(|event| {
             let id = rand::random();
             notices[0].event = event;
-            notice::prepare(routed, &mut notices, &[], id);
+            notice::prepare(routed, &mut notices, id);
             on_call::for_client(Request::of(routed, node.cluster(), &notices, id, now))
         });
         return requests.collect();

@@ -7,6 +7,7 @@ pub(crate) mod silences;
 #[doc(hidden)]
 pub mod team;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -36,6 +37,9 @@ use crate::integration::PublishTypedError;
 #[doc(hidden)]
 pub use crate::rules::alert_book::named;
 use crate::rules::budget::Budget;
+use crate::rules::common_cause::mark_followers;
+#[doc(hidden)]
+pub use crate::rules::common_cause::{COMMON_CAUSE, common_cause, precedence};
 #[doc(hidden)]
 pub use crate::rules::paging::{Paging, Verdict};
 #[doc(hidden)]
@@ -250,19 +254,22 @@ impl<S> Part<S, AlertsPart> {
 #[doc(hidden)]
 pub fn is_about_loss(alert: &AlertView) -> bool {
     let kind = Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context);
-    matches!(kind, Some(Kind::NodeFailure | Kind::NodeCutOff | Kind::NodesLost)) || alert.context.contains_key(PAGED_AS)
+    matches!(kind, Some(Kind::NodeFailure | Kind::NodeCutOff | Kind::NodesLost))
+        || (alert.context.contains_key(PAGED_AS) && common_cause(alert).is_none())
 }
 
 impl Alerts {
     /// Alerts that are neither acknowledged nor cleared, the most severe first.
     pub fn open(&self) -> Vec<AlertView> {
-        self.state().book.lock().open()
+        let open = self.state().book.lock().open();
+        self.with_followers(open)
     }
 
     /// All known alerts, oldest first: at most 4,096. Cleared alerts are kept for an hour, and so are the warnings and
     /// acknowledged alerts of programs.
     pub fn all(&self) -> Vec<AlertView> {
-        self.state().book.lock().all()
+        let all = self.state().book.lock().all();
+        self.with_followers(all)
     }
 
     /// The silences of the mesh.
@@ -389,7 +396,8 @@ impl Alerts {
     }
 
     /// Acknowledges an alert on every node by publishing an `AlertAck`. The alert is named by its id, or by a key that this
-    /// node knows. An id need not be known to this node, since another node may know it.
+    /// node knows. An id need not be known to this node, since another node may know it. Open alerts that page
+    /// in one incident with it are acknowledged, too, but never resolved.
     ///
     /// # Errors
     /// [`PublishTypedError`]; nothing was published.
@@ -400,14 +408,43 @@ impl Alerts {
         note: Option<&str>,
         resolution: Option<&str>,
     ) -> Result<(), PublishTypedError> {
-        let by_key = self.one(alert_id).filter(|alert| alert.key == alert_id);
-        let alert_id = by_key.as_ref().map_or(alert_id, |alert| &alert.alert_id);
-        let mut ack = AlertAck::new(alert_id, by).node(self.node.id());
-        ack.ack_note = note.map(str::to_owned);
-        ack.resolution = resolution.map(str::to_owned);
-        let id = self.node.publish_typed(&ack, None)?;
-        apply_own(&self.node, id.seq);
+        let publish = |alert_id: &str, resolution: Option<&str>| {
+            let mut ack = AlertAck::new(alert_id, by).node(self.node.id());
+            ack.ack_note = note.map(str::to_owned);
+            ack.resolution = resolution.map(str::to_owned);
+            let id = self.node.publish_typed(&ack, None)?;
+            apply_own(&self.node, id.seq);
+            Ok(())
+        };
+        let known = self.one(alert_id);
+        let by_key = known.as_ref().filter(|alert| alert.key == alert_id);
+        publish(by_key.map_or(alert_id, |alert| &alert.alert_id), resolution)?;
+        for other in known.iter().flat_map(|alert| self.paged_with(alert)) {
+            // If this fails, the alert stays open, as everybody can see.
+            let _: Result<(), PublishTypedError> = publish(&other.alert_id, None);
+        }
         Ok(())
+    }
+
+    /// The open alerts with the cause of `alert` that are no more severe. Nobody was told of silenced alerts.
+    fn paged_with(&self, alert: &AlertView) -> Vec<AlertView> {
+        let Some(cause) = common_cause(alert) else {
+            return Vec::new();
+        };
+        let (paging, mut open) = (self.paging(), self.open());
+        open.retain(|other| {
+            other.severity <= alert.severity
+                && other.key != alert.key
+                && common_cause(other).as_ref() == Some(&cause)
+                && paging.silenced(other).is_empty()
+        });
+        open
+    }
+
+    fn with_followers(&self, mut alerts: Vec<AlertView>) -> Vec<AlertView> {
+        let paging = LazyCell::new(|| self.paging());
+        mark_followers(&mut alerts, |alert| !paging.silenced(alert).is_empty());
+        alerts
     }
 
     fn state(&self) -> &AlertsState {

@@ -325,6 +325,25 @@ async fn the_alert_about_a_certificate_follows_its_end_and_goes_with_its_check()
 }
 
 #[tokio::test]
+async fn the_alerts_of_hosts_that_check_one_certificate_page_as_one_whatever_their_checks_are_called() {
+    let lab = Lab::default();
+    let site = Site::start(&lab, 1).await;
+    let a = lab.node("a").config(&lab.write("a.toml", &site.check));
+    let a = a.with_integration().start().await;
+    let renamed = site.check.replace("checks.shop", "checks.store");
+    let b = lab.node("b").config(&lab.write("b.toml", &renamed));
+    let _b = b.with_integration().seed(a.mesh()).start().await;
+    patiently("one alert pages for the other", async || {
+        let all: Vec<Value> = a.client().await.list("/v1/alerts").await;
+        let of_b = all
+            .iter()
+            .find(|alert| alert["key"] == "site_certificate_expiring:b:store");
+        of_b.is_some_and(|alert| alert["context"]["paged_as"] == "site_certificate_expiring:a:shop")
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_unit_that_has_failed_pages_until_it_is_active() {
     let lab = Lab::default();
     lab.write(

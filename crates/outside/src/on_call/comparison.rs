@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether::alerts::{AlertView, Alerts};
+use bellwether::alerts::{AlertView, Alerts, common_cause};
 use bellwether::catalogue::alert::NODE_FAILURE;
 
 use super::holding::Holding;
@@ -66,7 +66,7 @@ impl Comparison {
         let listed = match &mut keys {
             Some(keys) => {
                 keys.append(&mut self.unsettled);
-                alerts.with_keys(keys)
+                self.with_common_causes(&alerts, keys)
             }
             None => {
                 self.read(sending);
@@ -82,6 +82,7 @@ impl Comparison {
         let recipient = Recipient {
             rule,
             is_per_host: sending.routed.endpoint.kind == Kind::Alertmanager,
+            rings_again: sending.routed.endpoint.kind == Kind::Slack,
             verdict: &|alert, node| paging.verdict(alert, node, &sending.routed.route),
             tags: &|alert, node| paging.tags(alert, node),
             lost: &|| alerts.with_prefix(NODE_FAILURE),
@@ -116,12 +117,26 @@ impl Comparison {
         self.unsettled = unsettled.map(|incident| incident.key.clone()).collect();
         let waiting = self
             .holding
-            .waiting(sending, &memory.flapping.lock(), &due, &self.known);
+            .waiting(sending, &memory.flapping.lock(), &mut due, &self.known);
         self.delay_doubted(sending, &mut due);
         due.retain(|notice| !waiting.contains(&notice.incident.id));
         let updates = self.updates.ready(difference.updates, now);
         due.extend(updates.into_iter().map(|one| Notice::new(Event::Trigger, one)));
         due
+    }
+
+    /// The alerts with these keys. If one of them has a common cause, the keys of all alerts that may share it are added.
+    fn with_common_causes(&self, alerts: &Alerts, keys: &mut BTreeSet<String>) -> Vec<AlertView> {
+        let listed = alerts.with_keys(keys);
+        let remembered = self.remembered.iter().map(|one| &one.incident);
+        let joint = self.known.iter().chain(remembered).filter(|one| one.cause().is_some());
+        if listed.iter().all(|alert| common_cause(alert).is_none()) && joint.clone().all(|one| !keys.contains(&one.key))
+        {
+            return listed;
+        }
+        keys.extend(joint.map(|one| one.key.clone()));
+        keys.extend(alerts.of_nodes().into_iter().map(|(key, ..)| key));
+        alerts.with_keys(keys)
     }
 
     /// The notices that tell the service something new.

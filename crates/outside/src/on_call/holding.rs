@@ -5,19 +5,23 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether::Node;
 use bellwether::alerts::{AlertState, AlertView};
+use bellwether::{Node, NodeId};
 use bellwether_mesh::{Life, Mesh};
 use bellwether_problems::{About, Check, Kind};
 
+use crate::rules::Kind as EndpointKind;
 use crate::rules::flapping::{Flapping, MAX_LATE};
 use crate::rules::incident::{Event, Incident, Notice, is_about_lost_nodes};
+use crate::rules::sequel::{Sequel, Trouble, is_absence, kind_in, sequel};
 use crate::sending::Sending;
 
 /// Time after the end of a loss within which its consequences end, or are raised again to page by themselves.
 const CONSEQUENCES_WITHIN: Duration = Duration::from_secs(45);
 /// Time in which a node that returns from a cut ends its alert that it could not page.
 const CUT_HEALS_WITHIN: Duration = Duration::from_secs(15);
+/// Time in which the alerts about hosts that have stopped together, and about their services, follow the first.
+const STOPS_GATHER_FOR: Duration = Duration::from_secs(10);
 
 /// The ends that are due, by the id of the incident.
 #[derive(Debug, Default)]
@@ -31,17 +35,19 @@ struct End {
 }
 
 impl Holding {
-    /// Returns the ids of the incidents whose `due` notices wait. `known` are the incidents at the service.
+    /// Returns the ids of the incidents whose `due` notices wait, and notes in the other ends how their troubles go
+    /// on. `known` are the incidents at the service.
     pub(super) fn waiting(
         &mut self,
         sending: &Sending,
         flapping: &Flapping,
-        due: &[Notice],
+        due: &mut [Notice],
         known: &[Incident],
     ) -> BTreeSet<String> {
         let (node, now, mut before) = (&sending.node, sending.node.uptime(), std::mem::take(&mut self.0));
+        let all = &*due;
         let with = |event: Event| {
-            due.iter()
+            all.iter()
                 .filter(move |notice| notice.event == event)
                 .map(|notice| &notice.incident)
         };
@@ -49,6 +55,10 @@ impl Holding {
         let mut waiting = BTreeSet::from_iter(with(Event::Trigger).filter(is_early).map(|new| new.id.clone()));
         let opening = BTreeSet::from_iter(with(Event::Trigger).map(|new| &new.key));
         let ending = BTreeSet::from_iter(with(Event::Resolve).map(|old| &old.id));
+        let coming = Vec::from_iter(with(Event::Trigger).map(Trouble::of_incident));
+        let staying = known.iter().filter(|one| !ending.contains(&one.id));
+        let staying = LazyCell::new(|| Vec::from_iter(staying.map(Trouble::of_incident)));
+        let mut sequels = BTreeMap::new();
         let of_nodes = LazyCell::new(|| node.alerts().of_nodes());
         for old in with(Event::Resolve) {
             let end = before.remove(&old.id).unwrap_or(End {
@@ -57,7 +67,9 @@ impl Holding {
             });
             let end = self.0.entry(old.id.clone()).or_insert(end);
             let due_for = now.saturating_sub(end.due_since);
-            let mut waits = opening.contains(&old.key);
+            let trouble = Trouble::of_incident(old);
+            let mut waits = opening.contains(&old.key) || coming.iter().any(|new| trouble.goes_on_as(new));
+            let unreported = is_about_several(old).then(|| unreported_loss(node)).flatten();
             // The alert of a service ends late by itself.
             let kind = kind_in(&old.key).filter(|kind| kind.row().check != Check::Services);
             let is_last = || {
@@ -73,12 +85,24 @@ impl Holding {
                     }
                 }
                 waits |= end.consequences.iter().any(|key| opening.contains(key));
-                waits |= is_about_several(old) && (opening.iter().any(|key| is_loss(key)) || has_unreported_loss(node));
+                waits |= is_about_several(old) && (opening.iter().any(|key| is_absence(key)) || unreported.is_some());
                 waits |= known.contains(old) && flapping.may_return(&old.key, due_for, now);
             }
             if waits && due_for < MAX_LATE && !is_ended_by_person(node, old) {
                 waiting.insert(old.id.clone());
+            } else if sending.routed.endpoint.kind == EndpointKind::Slack {
+                let alerts = trouble
+                    .prefixes()
+                    .into_iter()
+                    .flat_map(|key| node.alerts().with_prefix(&key));
+                let alerts = Vec::from_iter(alerts.filter(|alert| alert.state != AlertState::Cleared));
+                let still_down = unreported.map(|host| Sequel::Unpaged(format!("{host} is still down")));
+                sequels.insert(old.id.clone(), sequel(&trouble, &staying, &alerts).or(still_down));
             }
+        }
+        drop(staying);
+        for Notice { incident, .. } in due.iter_mut().filter(|notice| notice.event == Event::Resolve) {
+            incident.set_sequel(sequels.remove(&incident.id).flatten());
         }
         waiting
     }
@@ -105,6 +129,7 @@ fn delay(node: &Node, new: &Incident) -> Duration {
         _ if is_loss(&new.key) => node.integration().page_lost_after(),
         // The last carrier may only be restarting.
         Some(Kind::NodeStopped) if new.context.contains_key("carries") => node.integration().page_lost_after(),
+        Some(Kind::NodeStopped | Kind::ServiceStopped) => STOPS_GATHER_FOR,
         Some(Kind::EndpointFailing) => CUT_HEALS_WITHIN,
         _ => return Duration::ZERO,
     };
@@ -114,10 +139,6 @@ fn delay(node: &Node, new: &Incident) -> Duration {
     } else {
         Duration::ZERO
     }
-}
-
-fn kind_in(key: &str) -> Option<Kind> {
-    Kind::from_name(key.split_once(':')?.0)
 }
 
 fn is_loss(key: &str) -> bool {
@@ -132,13 +153,16 @@ fn is_about_several(incident: &Incident) -> bool {
     match kind_in(&incident.key) {
         // A single node that is cut off uses the key of its own failure.
         Some(Kind::NodeFailure) => incident.context.contains_key("nodes"),
-        kind => matches!(kind, Some(Kind::NodeCutOff | Kind::NodesLost | Kind::LinkMissing)),
+        kind => matches!(
+            kind,
+            Some(Kind::NodeCutOff | Kind::NodesLost | Kind::LinkMissing | Kind::ZoneUnreachable)
+        ),
     }
 }
 
-/// Whether a lasting member is down whose alert is still to come.
-fn has_unreported_loss(node: &Node) -> bool {
-    let Some(mesh) = node.mesh() else { return false };
+/// A lasting member that is down, and whose alert is still to come.
+fn unreported_loss(node: &Node) -> Option<NodeId> {
+    let mesh = node.mesh()?;
     let mut down = BTreeSet::from_iter(node.missing_members().into_iter().map(|member| member.node));
     for member in mesh.lives() {
         // The hosts of a lost zone get no alerts of their own.
@@ -151,8 +175,12 @@ fn has_unreported_loss(node: &Node) -> bool {
         };
     }
     let is_told = |alert: AlertView| alert.state != AlertState::Cleared || alert.resolution.is_some();
-    let mut keys = down.iter().map(|member| Kind::NodeFailure.key(member.as_str()));
-    keys.any(|key| !node.alerts().one(&key).is_some_and(is_told))
+    let has_alert = |member: &NodeId| {
+        node.alerts()
+            .one(&Kind::NodeFailure.key(member.as_str()))
+            .is_some_and(is_told)
+    };
+    down.into_iter().find(|member| !has_alert(member))
 }
 
 /// Whether somebody has resolved the alert of an incident, or has forgotten the host that it is about.

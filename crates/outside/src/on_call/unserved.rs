@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::NodeId;
-use bellwether::alerts::{Selector, Verdict, turn};
+use bellwether::alerts::{Selector, Verdict, common_cause, turn};
 use bellwether::catalogue::alert::PAGED_AS;
 use bellwether_message::Severity;
 use bellwether_problems::Kind;
@@ -127,13 +127,13 @@ fn has_due_page(inner: &Inner, name: &EndpointName, expected: &Expected) -> bool
     );
     let (paging, known) = (
         alerts.paging(),
-        BTreeSet::from_iter(known.iter().map(|(_, one)| &one.key)),
+        BTreeSet::from_iter(known.iter().flat_map(|(_, one)| one.parts().into_keys())),
     );
     alerts.open().iter().any(|alert| {
         let mut failing = alert.nodes.iter().filter(|node| !node.has_recovered);
         alert.severity >= expected.severity
-            && !known.contains(&alert.key)
-            && !alert.context.contains_key(PAGED_AS)
+            && !known.contains(&*alert.key)
+            && (!alert.context.contains_key(PAGED_AS) || common_cause(alert).is_some())
             && !alert.key.starts_with(Kind::EndpointFailing.name())
             && failing.any(|node| paging.verdict(alert, node, &expected.route) == Verdict::Page)
     })

@@ -7,6 +7,8 @@
 //! | alert | incident | sent |
 //! | --- | --- | --- |
 //! | open, with the severity and escalation level of the endpoint | none | trigger |
+//! | with a common cause | none for that cause | one trigger for all these alerts: see `together` |
+//! | escalated | triggered | for mail, push and chat, the trigger once more |
 //! | with `paged_as` in its context | none | nothing: another alert about the same cause is sent |
 //! | about a further node | none for that node | trigger with a new id: services call nobody for a known id |
 //! | of a service, about a further node | triggered | an update, which is a trigger with the same id; a further incident for Alertmanager |
@@ -20,6 +22,7 @@
 
 mod difference;
 mod spread;
+mod together;
 
 use bellwether::alerts::{AffectedNode, AlertState, AlertView, Level, Verdict};
 use bellwether_message::views::Tags;
@@ -85,7 +88,7 @@ impl Notice {
         Self { event, incident }
     }
 
-    /// Whether it opens its incident.
+    /// Whether it calls a person: it opens its incident, or repeats that after an escalation.
     pub(crate) fn is_page(&self) -> bool {
         self.event == Event::Trigger && !self.incident.is_updated()
     }
@@ -134,6 +137,7 @@ pub fn due_for(alerts: &[AlertView], known: &[Incident], is_meant: impl Fn(&str)
     let everybody = Recipient {
         rule,
         is_per_host: false,
+        rings_again: false,
         verdict: &|_, _| Verdict::Page,
         tags: &|_, _| Tags::new(),
         lost: &Vec::new,

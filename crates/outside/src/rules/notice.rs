@@ -8,7 +8,6 @@ mod story;
 
 use std::time::Duration;
 
-use bellwether::catalogue::alert::is_one_for_all_nodes;
 use bellwether_message::Timestamp;
 use bellwether_text::shortened;
 use serde_json::{Map, Value, json};
@@ -19,7 +18,7 @@ use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
 pub(crate) use self::alertmanager::add_labels;
 use self::chat::{Row, SLACK};
 pub(crate) use self::story::with_stories;
-use crate::rules::incident::{Event, Incident, Notice};
+use crate::rules::incident::{Event, Notice};
 use crate::rules::pace::Outcome;
 use crate::rules::received::name_in;
 
@@ -99,28 +98,10 @@ impl Request {
     }
 }
 
-/// Adds to the notices of one request what a text for people needs. `id` is random, and `known` are the incidents at the service.
-pub(crate) fn prepare(routed: &Routed, notices: &mut [Notice], known: &[Incident], id: u128) {
-    if routed.endpoint.kind != Kind::Slack {
-        return;
-    }
+/// Adds to the notices of one request what a mail needs. `id` is random.
+pub(crate) fn prepare(routed: &Routed, notices: &mut [Notice], id: u128) {
     if is_mail(routed) {
         mail::begin_threads(notices, id);
-    }
-    let mut ends = Vec::from_iter(notices.iter_mut().filter(|notice| notice.event == Event::Resolve));
-    let staying = Vec::from_iter(
-        known
-            .iter()
-            .filter(|one| ends.iter().all(|end| end.incident.id != one.id)),
-    );
-    for Notice { incident, .. } in &mut ends {
-        let goes_on = |other: &&Incident| {
-            other.key == incident.key
-                && other.raised_at >= incident.raised_at
-                && (other.node == incident.node || is_one_for_all_nodes(&other.key))
-        };
-        let is_replaced = staying.iter().any(goes_on);
-        incident.set_replaced(is_replaced);
     }
 }
 
@@ -244,6 +225,7 @@ mod tests {
     use bellwether_message::Severity;
 
     use super::*;
+    use crate::rules::incident::Incident;
 
     pub(super) fn notice(event: Event) -> Notice {
         let incident = Incident {

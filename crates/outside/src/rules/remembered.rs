@@ -97,9 +97,12 @@ pub(crate) fn sift<'a>(
         let is_same_alert = fate == Fate::Listed || is_one_for_all_nodes(&incident.key);
         let supersedes =
             |other: &&Incident| other.severity >= incident.severity && (is_same_alert || other.node == incident.node);
+        let has_taken_over =
+            |other: &&Incident| other.cause() == incident.cause() && other.failing_nodes().contains(&&*incident.node);
         let is_superseded = current
             .get(incident.key.as_str())
-            .is_some_and(|others| others.iter().any(supersedes));
+            .is_some_and(|others| others.iter().any(supersedes))
+            || (incident.cause().is_some() && current.values().flatten().any(has_taken_over));
         if fate == Fate::Replaced {
             // A service calls nobody for the id of an open incident, so the trigger waits.
             notices.retain(|notice| notice.incident.id != incident.id);

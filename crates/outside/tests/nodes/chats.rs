@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bellwether::Node;
 use bellwether::alerts::{NewSilence, Selector};
+use bellwether::catalogue::families::metrics::PerformanceMetric;
+use bellwether::metrics::{Threshold, ThresholdScope};
+use bellwether::{Node, ThresholdKind, ThresholdRule};
 use bellwether_outside::{Endpoints, Settings};
 use bellwether_tests::Lab;
 use serde_json::{Value, json};
@@ -330,4 +332,57 @@ async fn mail_goes_only_to_an_allowed_address_and_does_not_wait_for_ever() {
         let tested = stage.endpoints.test(&"mail".parse().unwrap()).await.unwrap();
         assert!(tested.answer.contains(words), "{tested:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_page_rings_again_at_each_escalation() {
+    let stage = Stage::start().await;
+    stage.fail("db", "h", "error", "db fails");
+    stage.fail("shop", "h", "error", "shop fails");
+    sleep(Duration::from_mins(20)).await;
+    let alerts = stage.node.alerts();
+    alerts
+        .acknowledge("service_health_failure:shop", "ann", None, None)
+        .unwrap();
+    sleep(Duration::from_mins(40)).await;
+    for service in &SERVICES {
+        let text = stage.told(service).0.concat();
+        let counts = ["ERROR: db", "ERROR: shop", "Nobody has acknowledged"].map(|words| text.matches(words).count());
+        assert_eq!(counts, [3, 2, 3], "{}: {text}", service.kind);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_problem_is_called_over_only_when_it_has_no_alert_and_its_figure_alone_sends_nothing() {
+    let stage = Stage::start().await;
+    stage.set("slack", &json!({"severity": "warning"})).await;
+    let mut rule = ThresholdRule::new("full", "used", ThresholdKind::Max);
+    (rule.warning, rule.critical) = (Some(75.0), Some(90.0));
+    let (labels, scope) = (Default::default(), ThresholdScope::Node);
+    stage
+        .node
+        .metric_table()
+        .set(Threshold { rule, labels, scope })
+        .unwrap();
+    for percent in [80_u32, 91, 100, 80, 10] {
+        for _ in 0..6 {
+            let metric = PerformanceMetric::new("used", percent, "percent");
+            stage.node.publish_typed(&metric, None).unwrap();
+            sleep(Duration::from_secs(20)).await;
+        }
+        for alert in stage.node.alerts().open() {
+            assert!(alert.title.contains(&format!("is {percent},")), "{alert:?}");
+            assert_eq!(
+                (alert.context["value"].as_f64(), alert.count),
+                (Some(percent.into()), 1)
+            );
+        }
+    }
+    let states = |service| {
+        let text = stage.told(service).0.join("\n");
+        let firsts = text.lines().filter(|line| line.starts_with(['🟡', '🔴', '🟠', '🟢']));
+        Vec::from_iter(firsts.map(|line| line.split([' ', ':']).nth(1).unwrap().to_owned())).join(" ")
+    };
+    assert_eq!(states(&SERVICES[0]), "WARNING CRITICAL REPLACED WARNING REPLACED OVER");
+    assert_eq!(states(&SERVICES[1]), "CRITICAL CHANGED");
 }

@@ -36,6 +36,8 @@ pub(crate) struct Mount {
     pub(crate) root: PathBuf,
     pub(crate) point: PathBuf,
     pub(crate) kind: String,
+    /// The device, or the dataset of ZFS: `tank/home`.
+    source: String,
     /// The options of the file system. Those of the mount say nothing: the node's unit makes every mount read-only.
     pub(crate) options: String,
 }
@@ -55,12 +57,13 @@ impl Mount {
         let mut fields = line.split(|byte| *byte == b' ').skip(2);
         let (device, root, point) = (text(fields.next()?), path(fields.next()?), path(fields.next()?));
         fields.find(|field| *field == b"-")?;
-        let (kind, options) = (text(fields.next()?), text(fields.nth(1)?));
+        let (kind, source, options) = (text(fields.next()?), text(fields.next()?), text(fields.next()?));
         Some(Self {
             device,
             root,
             point,
             kind,
+            source,
             options,
         })
     }
@@ -80,6 +83,23 @@ impl Mount {
     pub(crate) fn name(&self) -> String {
         name_of(&self.point)
     }
+
+    /// Names the free space of which it makes both its files and its inodes. The datasets of a pool share that space.
+    pub(crate) fn pool(&self) -> Option<String> {
+        match self.kind.as_str() {
+            "zfs" => Some(format!("pool {}", name_of(Path::new(self.source.split('/').next()?)))),
+            "xfs" => Some(self.name()),
+            _ => None,
+        }
+    }
+}
+
+/// Whether a dataset with these `available` bytes is limited by its own quota, and not by its pool. `in_pool` has the bytes that are
+/// available to each dataset, sorted. Their median stands for the pool, since a dataset with a reservation has more.
+pub(crate) fn is_limited_by_quota(available: u64, in_pool: &[u64]) -> bool {
+    in_pool
+        .get(in_pool.len() / 2)
+        .is_some_and(|median| available < median / 2)
 }
 
 /// Chooses one mount for each device: a `named` mount, or else that of the whole file system with the shortest path.
@@ -179,6 +199,20 @@ mod tests {
             ["/tank", "/home", "/srv/my data", "/", "/var/lib/docker", "/boot"]
         );
         assert_eq!(names("/db")[2], "/db");
+    }
+
+    #[test]
+    fn datasets_share_the_space_of_their_pool_unless_a_quota_limits_them() {
+        let pools = Vec::from_iter(Mount::all(TABLE).iter().filter_map(Mount::pool));
+        assert_eq!(pools, ["/var/lib/docker", "pool tank", "pool tank"]);
+        for (available, in_pool, expected) in [
+            (0, vec![0, 0, 0, 500], false),
+            (9, vec![9, 10, 11], false),
+            (5, vec![5, 900], true),
+            (0, vec![0], false),
+        ] {
+            assert_eq!(is_limited_by_quota(available, &in_pool), expected);
+        }
     }
 
     #[test]

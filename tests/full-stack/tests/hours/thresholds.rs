@@ -78,6 +78,43 @@ fn one_alert_follows_its_series_through_silence_restarts_and_a_lost_threshold() 
 }
 
 #[test]
+fn a_threshold_of_the_mesh_pages_once_for_its_hosts_and_every_node_shows_the_present_value() {
+    play(async |site| {
+        site.watch(1, ThresholdScope::Mesh, "deep depth").await;
+        let key = |host: usize| format!("metric_critical:n{host}:deep:shop");
+        let report = async |hosts: &[usize], depth: u32| {
+            for host in hosts {
+                let metric = PerformanceMetric::new("depth", depth, "jobs").component("shop");
+                site.fleet.node(*host).publish_typed(&metric, None).unwrap();
+            }
+            sleep(MINUTE / 2).await;
+        };
+        report(&[1], 200).await;
+        report(&[1, 2, 3], 300).await;
+        // The route of `team` takes only the hosts 3 and 4.
+        assert_eq!(
+            [1, 2, 3].map(|host| site.told(&key(host))),
+            [[CALLED, NEVER], [NEVER, NEVER], [NEVER, CALLED]]
+        );
+        let listed = site.fleet.node(4).alerts().all();
+        let of = |host| listed.iter().find(|alert| alert.key == key(host)).unwrap();
+        assert!(of(1).title.contains("is 300,") && of(1).count == 1, "{:?}", of(1));
+        assert_eq!(of(2).context["paged_as"], key(1));
+
+        site.fleet
+            .node(2)
+            .alerts()
+            .acknowledge(&key(1), "ann", None, None)
+            .unwrap();
+        report(&HOSTS, 300).await;
+        assert_eq!(site.alert(&key(3)).state, AlertState::Acknowledged);
+        assert_eq!(site.told(&key(4)), [CALLED, CALLED]);
+        report(&HOSTS, 1).await;
+        assert_eq!([1, 4].map(|host| site.duty(&key(host))), [CLOSED; 2]);
+    });
+}
+
+#[test]
 fn a_full_queue_whose_worker_has_died_keeps_its_alert_until_that_is_resolved() {
     play(async |site| {
         site.watch(2, ThresholdScope::Mesh, "deep depth").await;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
-use bellwether::alerts::{AffectedNode, AlertState, AlertView, Verdict};
+use bellwether::alerts::{AffectedNode, AlertState, AlertView, Verdict, common_cause};
 use bellwether::catalogue::alert::{PAGED_AS, is_one_for_all_nodes};
 use bellwether_message::views::Tags;
 
@@ -15,6 +15,8 @@ pub(crate) struct Recipient<'a> {
     pub(crate) rule: Rule,
     /// Whether each host has an incident of its own, which ends with the recovery of that host: true for Alertmanager.
     pub(crate) is_per_host: bool,
+    /// Whether an unanswered page is repeated when its alert escalates. PagerDuty and Alertmanager repeat pages themselves.
+    pub(crate) rings_again: bool,
     /// Applies the silences, and the route of the endpoint.
     pub(crate) verdict: &'a dyn Fn(&AlertView, &AffectedNode) -> Verdict,
     pub(crate) tags: &'a dyn Fn(&AlertView, &AffectedNode) -> Tags,
@@ -33,14 +35,17 @@ pub(crate) struct Difference {
     pub(crate) updates: BTreeMap<String, Incident>,
     /// The incidents that only a silence keeps back.
     pub(crate) silenced: Vec<Incident>,
+    /// The incidents that ring again. They end up among the notices.
+    pub(super) reminders: BTreeMap<String, Incident>,
     /// The ids of the incidents that stay open.
-    current: HashSet<String>,
+    pub(super) current: HashSet<String>,
     /// Number of incidents that may still be opened.
-    free: usize,
+    pub(super) free: usize,
 }
 
 impl Difference {
-    /// Compares the keys that `is_meant` accepts. `alerts` are those with these keys, oldest first.
+    /// Compares the keys that `is_meant` accepts. `alerts` are those with these keys, oldest first. Of the alerts
+    /// and incidents with one common cause, it must accept all or none.
     pub(crate) fn of(
         alerts: &[AlertView],
         known: &[Incident],
@@ -66,16 +71,32 @@ impl Difference {
         for incident in &known {
             by_key.entry(&incident.key).or_default().push(incident);
         }
-        for alert in alerts {
-            if alert.state != AlertState::Cleared
-                && alert.severity >= to.rule.severity
-                && !alert.context.contains_key(PAGED_AS)
-            {
-                this.compare(
-                    alert,
-                    by_key.get(alert.key.as_str()).map(Vec::as_slice).unwrap_or_default(),
-                    to,
-                );
+        let mut by_cause = BTreeMap::<String, (Vec<&AlertView>, Vec<&Incident>)>::new();
+        let is_due = |alert: &&AlertView| alert.state != AlertState::Cleared && alert.severity >= to.rule.severity;
+        for alert in alerts.iter().filter(is_due) {
+            if let Some(cause) = common_cause(alert) {
+                let (parts, incidents) = by_cause.entry(cause).or_default();
+                // The daily reminder of a warning is a further alert with the same key.
+                parts.retain(|earlier| earlier.key != alert.key);
+                parts.push(alert);
+                incidents.extend(by_key.remove(alert.key.as_str()).unwrap_or_default());
+            } else if !alert.context.contains_key(PAGED_AS) {
+                let incidents = by_key.get(alert.key.as_str()).map(Vec::as_slice);
+                this.compare(alert, incidents.unwrap_or_default(), to);
+            }
+        }
+        for incident in by_key.into_values().flatten() {
+            if let Some((_, incidents)) = incident.cause().and_then(|cause| by_cause.get_mut(cause)) {
+                incidents.push(incident);
+            }
+        }
+        for (cause, (parts, incidents)) in by_cause {
+            this.compare_together(&cause, parts, incidents, to);
+        }
+        for (id, reminder) in std::mem::take(&mut this.reminders) {
+            if this.notices.iter().all(|notice| notice.incident.id != id) {
+                this.updates.remove(&id);
+                this.notices.push(Notice::new(Event::Trigger, reminder));
             }
         }
         this.recovered.retain(|id, _| !this.current.contains(id));
@@ -93,7 +114,7 @@ impl Difference {
     }
 
     /// `incidents` are those with the key of the alert.
-    fn compare(&mut self, alert: &AlertView, incidents: &[&Incident], to: &Recipient<'_>) {
+    pub(super) fn compare(&mut self, alert: &AlertView, incidents: &[&Incident], to: &Recipient<'_>) {
         let is_joint = is_one_for_all_nodes(&alert.key) && !to.is_per_host;
         let (mut open, mut without) = (Vec::new(), Vec::new());
         for node in &alert.nodes {
@@ -128,6 +149,14 @@ impl Difference {
                 true => spread::of_service(alert, incident, &failing, is_named),
                 false => spread::of_other(alert, node, incident, to),
             };
+            let concerns =
+                |other: &&AffectedNode| (is_joint || *other == node) && (to.verdict)(alert, other) == Verdict::Page;
+            if to.rings_again && is_calling && alert.level > incident.level() && failing.iter().any(concerns) {
+                let mut reminder = update.clone().unwrap_or_else(|| incident.clone());
+                spread::retitle(&mut reminder, alert);
+                reminder.ring_at(alert.level);
+                self.reminders.insert(reminder.id.clone(), reminder);
+            }
             self.updates.extend(update.map(|update| (update.id.clone(), update)));
         }
         // An alert that is acknowledged already triggers no incident.
@@ -151,6 +180,9 @@ impl Difference {
                         spread::name_hosts(&mut incident, alert, &failing);
                     } else if to.is_per_host {
                         add_labels(&mut incident, (to.tags)(alert, node));
+                    }
+                    if to.rings_again {
+                        incident.ring_at(alert.level);
                     }
                     self.notices.push(Notice::new(Event::Trigger, incident));
                 }
@@ -197,6 +229,7 @@ mod tests {
             let to = Recipient {
                 rule: RULE,
                 is_per_host: self.is_per_host,
+                rings_again: false,
                 verdict: &|_, node| match self.silenced.contains(&node.node) {
                     true => Verdict::Silenced(String::new()),
                     false => Verdict::Page,

@@ -2,9 +2,9 @@
 //!
 //! [`Incident`] cannot get further fields, so reserved fields of its context hold that state, and what else its later notices need.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bellwether::alerts::{AffectedNode, AlertState, AlertView, Verdict, named};
+use bellwether::alerts::{AffectedNode, AlertState, AlertView, Level, Verdict, named};
 use bellwether::catalogue::alert::{PAGED_AS, is_one_for_all_nodes};
 use bellwether_problems::Kind;
 use bellwether_text::shortened;
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{Incident, MAX_TEXT_BYTES, Recipient};
+use crate::rules::sequel::Sequel;
 
 /// The failing hosts that the service knows. Without it, that is the node of the incident.
 const FAILING: &str = "$bw:failing";
@@ -19,8 +20,13 @@ const FAILING: &str = "$bw:failing";
 const UPDATED: &str = "$bw:updated";
 /// The [`Thread`] of an incident that was sent by mail.
 const THREAD: &str = "$bw:thread";
-/// Present in the end of an incident whose problem goes on in another incident.
+/// Present in the end of an incident whose problem goes on: true if it has another incident, else the words for it.
 const REPLACED: &str = "$bw:replaced";
+/// The highest escalation level for which a person was called, unless that is the first level.
+const LEVEL: &str = "$bw:level";
+/// The common cause of the alerts for which an incident stands, and the id of each alert by its key.
+const CAUSE: &str = "$bw:cause";
+const PARTS: &str = "$bw:parts";
 /// The link to the story. Only in the copy of a notice that is being sent, since the linked node may stop.
 const STORY: &str = "$bw:story";
 
@@ -42,14 +48,66 @@ impl Incident {
         Thread::deserialize(self.context.get(THREAD)?).ok()
     }
 
-    pub(crate) fn set_replaced(&mut self, is_replaced: bool) {
-        self.context.remove(REPLACED);
-        self.context
-            .extend(is_replaced.then(|| (REPLACED.to_owned(), true.into())));
+    pub(crate) fn set_sequel(&mut self, sequel: Option<Sequel>) {
+        match sequel {
+            Some(Sequel::Paged) => self.context.insert(REPLACED.to_owned(), true.into()),
+            Some(Sequel::Unpaged(words)) => self.context.insert(REPLACED.to_owned(), words.into()),
+            None => self.context.remove(REPLACED),
+        };
     }
 
-    pub(crate) fn is_replaced(&self) -> bool {
-        self.context.contains_key(REPLACED)
+    pub(crate) fn sequel(&self) -> Option<Sequel> {
+        let words = self.context.get(REPLACED)?.as_str();
+        Some(words.map_or(Sequel::Paged, |words| Sequel::Unpaged(words.to_owned())))
+    }
+
+    /// The escalation level at which it has last called a person.
+    pub(crate) fn level(&self) -> Level {
+        let name = self.context.get(LEVEL).and_then(Value::as_str);
+        name.and_then(Level::from_name).unwrap_or(Level::Level1)
+    }
+
+    /// Makes its trigger a page at this escalation level.
+    pub(super) fn ring_at(&mut self, level: Level) {
+        self.context.remove(UPDATED);
+        self.context
+            .extend((level > Level::Level1).then(|| (LEVEL.to_owned(), level.name().into())));
+    }
+
+    pub(crate) fn cause(&self) -> Option<&str> {
+        self.context.get(CAUSE)?.as_str()
+    }
+
+    /// The ids of the alerts for which it stands, by their keys.
+    pub(crate) fn parts(&self) -> BTreeMap<&str, &str> {
+        match self.context.get(PARTS) {
+            Some(Value::Object(parts)) => parts
+                .iter()
+                .filter_map(|(key, id)| Some((&**key, id.as_str()?)))
+                .collect(),
+            _ => [(&*self.key, self.alert_id())].into(),
+        }
+    }
+
+    /// Makes it stand for these alerts with one `cause`. It takes the key and the details of the first, and keeps its id.
+    pub(super) fn set_parts(&mut self, cause: &str, parts: &[&AlertView], title: &str) {
+        let Some(first) = parts.first() else { return };
+        (self.key, self.node, self.raised_at) = (first.key.clone(), first.affected_node.clone(), first.raised_at);
+        self.of_alert = (self.id != first.alert_id).then(|| first.alert_id.clone());
+        self.context.retain(|name, _| is_reserved(name));
+        self.context.extend(without_reserved(&first.context));
+        self.context.remove(PAGED_AS);
+        let ids = parts
+            .iter()
+            .map(|part| (part.key.clone(), part.alert_id.as_str().into()));
+        self.context.insert(PARTS.to_owned(), Map::from_iter(ids).into());
+        self.context.insert(CAUSE.to_owned(), cause.into());
+        let hosts = BTreeSet::from_iter(parts.iter().map(|part| part.affected_node.as_str()));
+        self.set_failing(Vec::from_iter(hosts), title);
+    }
+
+    pub(super) fn set_updated(&mut self) {
+        self.context.insert(UPDATED.to_owned(), true.into());
     }
 
     pub(crate) fn set_story(&mut self, link: Option<String>) {
@@ -94,7 +152,7 @@ impl Incident {
         }
         let mut update = self.clone();
         update.set_failing(nodes, title);
-        update.context.insert(UPDATED.to_owned(), true.into());
+        update.set_updated();
         Some(update)
     }
 }
@@ -159,6 +217,15 @@ pub(super) fn of_service(
     Some(update)
 }
 
+/// Gives an incident the present words of its alert.
+pub(super) fn retitle(incident: &mut Incident, alert: &AlertView) {
+    let hosts = BTreeSet::from_iter(incident.failing_nodes());
+    let failing = Vec::from_iter(alert.nodes.iter().filter(|node| hosts.contains(node.node.as_str())));
+    if !failing.is_empty() && !is_about_lost_nodes(&alert.key) {
+        incident.title = shortened(&title(alert, incident, &failing), MAX_TEXT_BYTES).to_owned();
+    }
+}
+
 /// The update of an incident about one node, or about members that were lost together.
 pub(super) fn of_other(
     alert: &AlertView,
@@ -214,7 +281,7 @@ fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    [FAILING, UPDATED, THREAD, REPLACED, STORY].contains(&name)
+    [FAILING, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY].contains(&name)
 }
 
 fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {

@@ -1,6 +1,6 @@
 //! The words of notices for a person who was asleep: what, where, since when, and what to do.
 
-use bellwether::alerts::named;
+use bellwether::alerts::{Level, named};
 use bellwether_message::{NodeId, Severity};
 use bellwether_problems::{Kind, Problem};
 use bellwether_text::shortened;
@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::{ANNOTATIONS, TEST_KEY, listed, story};
 use crate::rules::incident::{Event, Incident, Notice};
+use crate::rules::sequel::Sequel;
 
 /// The fields in the context of a node's own alert that help a person. The other fields, such as epochs, are for programs.
 const FOR_PEOPLE: [&str; 5] = ["output", "reason", "error", "services", "tags"];
@@ -36,8 +37,11 @@ pub(super) fn state(Notice { event, incident }: &Notice) -> String {
         Event::Trigger if incident.is_updated() => "UPDATE".to_owned(),
         Event::Trigger => incident.severity.name().to_uppercase(),
         Event::Acknowledge => "ACKNOWLEDGED".to_owned(),
-        Event::Resolve if incident.is_replaced() => "REPLACED".to_owned(),
-        Event::Resolve => "OVER".to_owned(),
+        Event::Resolve => match incident.sequel() {
+            Some(Sequel::Paged) => "REPLACED".to_owned(),
+            Some(Sequel::Unpaged(_)) => "CHANGED".to_owned(),
+            None => "OVER".to_owned(),
+        },
     }
 }
 
@@ -58,14 +62,14 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
             let by = incident.acknowledged_by.as_deref().unwrap_or("an unknown person");
             (format!("👀 {state}: {what}"), Some(format!("Acknowledged by {by}")))
         }
-        Event::Resolve if incident.is_replaced() => (
-            format!("🟠 {state} (was: {what})"),
-            Some("The problem goes on, and has a newer page.".to_owned()),
-        ),
-        Event::Resolve => (
-            format!("🟢 {state} (was: {what})"),
-            Some("The problem is over.".to_owned()),
-        ),
+        Event::Resolve => {
+            let (light, last) = match incident.sequel() {
+                Some(Sequel::Paged) => ('🟠', "The problem goes on, and has a newer page.".to_owned()),
+                Some(Sequel::Unpaged(words)) => ('🟠', format!("The problem goes on, without a page: {words}")),
+                None => ('🟢', "The problem is over.".to_owned()),
+            };
+            (format!("{light} {state} (was: {what})"), Some(last))
+        }
     };
     let link = incident
         .story()
@@ -106,8 +110,14 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
     let nodes = Some(incident.failing_nodes()).filter(|nodes| !nodes.is_empty());
     let nodes = nodes.map_or_else(|| incident.node.clone(), |nodes| named(&nodes));
     let nodes = lost_with_zone(incident).unwrap_or(nodes);
+    let is_unanswered = *event == Event::Trigger && incident.level() > Level::Level1;
+    let unanswered = if is_unanswered {
+        " Nobody has acknowledged it."
+    } else {
+        ""
+    };
     let words = format!(
-        "{since} {} UTC. Affected: {nodes}.",
+        "{since} {} UTC. Affected: {nodes}.{unanswered}",
         shortened(&time, "2026-01-31 23:59".len())
     );
     match own_kind(incident) {

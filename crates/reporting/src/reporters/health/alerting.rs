@@ -11,7 +11,7 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use super::sampler::{Reading, Sample};
-use crate::alerts::OpenAlert;
+use crate::alerts::{COMMON_CAUSE, OpenAlert};
 use crate::context::LivingMembers;
 use crate::reporters::ReportersPart;
 use crate::rules::resources::{Contention, Resource, ResourceWatch};
@@ -206,6 +206,9 @@ async fn report_resource(node: &ReportersPart, subject: &str, watch: &ResourceWa
             problem
                 .context
                 .extend(observed.map(|observed| (OBSERVED.to_owned(), observed.into())));
+            if let Some(pool) = &reading.pool {
+                problem = problem.context(json!({COMMON_CAUSE: format!("{pool} on {own}")}));
+            }
             if !reading.programs.is_empty() {
                 problem.words = format!("{usage}, most by {}", reading.programs.join(", "));
             }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bellwether_config::IntegrationSettings;
 
 use super::sampler::Size;
-use crate::rules::mounts::{Mount, mount_of, name_of, one_for_each_device};
+use crate::rules::mounts::{Mount, is_limited_by_quota, mount_of, name_of, one_for_each_device};
 use crate::rules::resources::Resource;
 
 /// How long a file system may take to answer.
@@ -35,6 +35,8 @@ pub(super) struct FileSystem {
     pub(super) name: String,
     /// Whether it has the data directory.
     pub(super) has_data: bool,
+    /// What fills up when it does, if that has further alerts: see [`Mount::pool`].
+    pub(super) pool: Option<String>,
     pub(super) usage: io::Result<Usage>,
 }
 
@@ -79,6 +81,7 @@ impl FileSystems {
             .iter()
             .find(|mount| has_data(mount))
             .map_or_else(|| name_of(&data_dir), |mount| mount.name());
+        let pools = BTreeMap::from_iter(chosen.iter().filter_map(|mount| Some((mount.name(), mount.pool()?))));
         let further = chosen
             .into_iter()
             .filter(|mount| !has_data(mount))
@@ -87,20 +90,40 @@ impl FileSystems {
         let (names, paths): (Vec<_>, Vec<_>) = [(data_name, data_dir)].into_iter().chain(further).unzip();
         let measured = names.into_iter().zip(self.calls.each(&paths, usage)).enumerate();
         let all = measured.map(|(index, (name, usage))| FileSystem {
+            pool: pools.get(&name).cloned(),
             name,
             has_data: index == 0,
             usage,
         });
         // Unmounted meanwhile, or a single file of the host that a container has got, such as /etc/hosts.
         let is_absent = |err: &io::Error| matches!(err.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
-        all.filter(|found| !found.usage.as_ref().is_err_and(is_absent))
-            .collect()
+        let mut all = Vec::from_iter(all.filter(|found| !found.usage.as_ref().is_err_and(is_absent)));
+        separate_quotas(&mut all);
+        all
     }
 
     fn is_enabled(&self, mount: &str) -> bool {
         [Resource::Disk, Resource::Inodes]
             .iter()
             .any(|resource| self.settings.limits_of(resource.name(), Some(mount)).enabled)
+    }
+}
+
+/// Takes the datasets that only reach their quota out of their pool, so that their alerts cannot hide that of the pool.
+fn separate_quotas(all: &mut [FileSystem]) {
+    let available = |one: &FileSystem| {
+        let space = one.usage.as_ref().ok()?.space?;
+        Some((one.pool.clone()?, space.total - space.used))
+    };
+    let mut pools = BTreeMap::<String, Vec<u64>>::new();
+    for (pool, bytes) in all.iter().filter_map(available) {
+        pools.entry(pool).or_default().push(bytes);
+    }
+    pools.values_mut().for_each(|in_pool| in_pool.sort_unstable());
+    for one in all {
+        if available(one).is_some_and(|(pool, bytes)| is_limited_by_quota(bytes, &pools[&pool])) {
+            one.pool = Some(one.name.clone());
+        }
     }
 }
 

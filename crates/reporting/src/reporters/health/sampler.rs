@@ -61,6 +61,8 @@ pub(super) struct Reading {
     pub(super) mount: Option<String>,
     /// Whether that is another mount than that of the data directory.
     pub(super) is_further_mount: bool,
+    /// Equal for the readings that rise together: see [`Mount::pool`].
+    pub(super) pool: Option<String>,
     /// Identifies the measured object, if all nodes on this host measure the same.
     pub(super) observed: Option<String>,
     /// The programs that use most of it, if it is scarce: `postgres 2.1 GiB`.
@@ -208,13 +210,23 @@ impl Sampler {
                 percent,
                 mount: None,
                 is_further_mount: false,
+                pool: None,
                 observed: self.of_host(resource.name()).filter(|_| !is_of_container[index]),
                 programs,
             });
         }
     }
 
-    fn add_file_system(&self, sample: &mut Sample, FileSystem { name, has_data, usage }: FileSystem) {
+    fn add_file_system(
+        &self,
+        sample: &mut Sample,
+        FileSystem {
+            name,
+            has_data,
+            pool,
+            usage,
+        }: FileSystem,
+    ) {
         let usage = match usage {
             Ok(usage) => usage,
             Err(err) => return sample.unmeasured.push((name, err.to_string())),
@@ -223,13 +235,19 @@ impl Sampler {
             sample.disk = usage.space_with_reserve;
         }
         for (resource, size) in [(Resource::Disk, usage.space), (Resource::Inodes, usage.inodes)] {
-            sample.readings.extend(size.map(|size| Reading {
-                resource,
-                percent: size.percent(),
-                mount: Some(name.clone()),
-                is_further_mount: !has_data,
-                observed: self.of_host(&format!("{resource} {}", usage.device)),
-                programs: Vec::new(),
+            sample.readings.extend(size.map(|size| {
+                Reading {
+                    resource,
+                    percent: size.percent(),
+                    mount: Some(name.clone()),
+                    is_further_mount: !has_data,
+                    // Inodes that run out before the space does have a cause of their own.
+                    pool: pool
+                        .clone()
+                        .filter(|_| Some(size.percent()) <= usage.space.map(Size::percent)),
+                    observed: self.of_host(&format!("{resource} {}", usage.device)),
+                    programs: Vec::new(),
+                }
             }));
         }
     }

@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bellwether::Node;
+use bellwether::alerts::COMMON_CAUSE;
 use bellwether::config::CheckOptions;
-use bellwether_message::{Severity, Timestamp};
+use bellwether_message::{Digest, Severity, Timestamp};
 use bellwether_problems::limits::{EXPIRES_SOON, EXPIRES_VERY_SOON};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
@@ -26,6 +27,8 @@ const RETURNED_COUNTS_FOR: Duration = Duration::from_mins(15);
 pub(super) struct Certificate {
     site: String,
     valid: RangeInclusive<Timestamp>,
+    /// Equal at all hosts that are shown this certificate, whatever they call the site.
+    fingerprint: u64,
 }
 
 impl Certificate {
@@ -34,10 +37,16 @@ impl Certificate {
     pub(super) fn of(site: String, chain: &[Vec<u8>], now: Timestamp) -> Option<Self> {
         let own = validity(chain.first()?)?;
         let issuer = chain.get(1).and_then(|der| validity(der));
-        let valid = issuer
-            .filter(|issuer| (now..*own.end()).contains(issuer.end()))
-            .unwrap_or(own);
-        Some(Self { site, valid })
+        let issuer = issuer.filter(|issuer| (now..*own.end()).contains(issuer.end()));
+        let mut digest = Digest::default();
+        for byte in chain.get(usize::from(issuer.is_some()))? {
+            digest.number((*byte).into());
+        }
+        Some(Self {
+            site,
+            valid: issuer.unwrap_or(own),
+            fingerprint: digest.value(),
+        })
     }
 
     fn severity(&self, now: Timestamp) -> Option<Severity> {
@@ -88,7 +97,15 @@ impl CertificateHistory {
             .present
             .as_ref()
             .and_then(|present| Some((present, present.severity(now)?)));
-        let Some((Certificate { site, valid }, severity)) = due else {
+        let Some((
+            Certificate {
+                site,
+                valid,
+                fingerprint,
+            },
+            severity,
+        )) = due
+        else {
             return keeper.end(problem(format!(
                 "the certificate of {check} on {} is replaced",
                 node.id()
@@ -107,10 +124,8 @@ impl CertificateHistory {
             node.id(),
             valid.end()
         );
-        keeper.hold_anew_if_differs(
-            "expires_at",
-            problem(words).severity(severity).context(json!({"expires_at": at})),
-        );
+        let context = json!({"expires_at": at, COMMON_CAUSE: format!("certificate {fingerprint:016x}")});
+        keeper.hold_anew_if_differs("expires_at", problem(words).severity(severity).context(context));
     }
 }
 
@@ -132,6 +147,7 @@ mod tests {
         Certificate {
             site: String::new(),
             valid: hour(0)..=hour(end),
+            fingerprint: end,
         }
     }
 
