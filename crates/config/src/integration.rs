@@ -142,6 +142,10 @@ tables! {
         /// hour). Shorter losses add up within two minutes, or within twice this time if that is longer.
         page_lost_after_ms = 15000 => alerting.page_lost_after { range: within(0, 3_600_000, "milliseconds"), };
 
+        /// Whether it pages if this node has stopped cleanly and is overdue, true or false. With false, as for a laptop, the
+        /// other nodes only warn.
+        page_when_stopped = true => alerting.page_when_stopped {};
+
         /// A URL, as of Healthchecks or Uptime Kuma, that this node calls each minute while paging works. Only nodes with
         /// an on-call service call it. Empty: none.
         heartbeat_url = "" => heartbeat_url {};
@@ -297,6 +301,9 @@ pub struct Alerting {
     /// How long the alert about a lost member must have been open, in all, before on-call services get it; at most 1 h.
     /// Default 15 s.
     pub page_lost_after: Duration,
+    /// Whether other nodes raise an error, and not only a warning, if this node has stopped cleanly and is overdue. Default
+    /// true.
+    pub page_when_stopped: bool,
     /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1,000,000. Default
     /// 10.
     pub failed_publications: NonZeroU32,
@@ -318,6 +325,7 @@ impl Default for Alerting {
                 absent_after: Duration::from_secs(60),
                 service_after: Duration::from_secs(30),
                 page_lost_after: Duration::from_secs(15),
+                page_when_stopped: true,
                 failed_publications: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_factor: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_floor: 1_000,

@@ -24,7 +24,7 @@ pub(super) fn mark(facts: &Facts, problems: &mut [Judged]) {
 }
 
 /// The members that do not answer, each with the key of the problem that says why. Unlike the keeper, this counts a
-/// stopped member as a cause: a stop pages nobody, so what follows from it still has to.
+/// stopped member as a cause: a stop pages only when it is overdue, so what follows from it still has to.
 fn unreached(facts: &Facts, problems: &[Judged]) -> BTreeMap<NodeId, String> {
     let mut unreached = BTreeMap::new();
     // A later kind replaces an earlier kind: a node that others reach has not failed, whatever an alert says.

@@ -1,14 +1,16 @@
 //! Raises an alert for a member that has stopped and is overdue, or crashes again and again. Ends the alerts about members
 //! that are forgotten, also about ephemeral members that are no longer listed.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_mesh::{Life, Member, MemberLife, MemberState, Mesh};
-use bellwether_message::{NodeId, Source, Timestamp};
+use bellwether_message::{NodeId, Severity, Source, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
+use crate::alerts::{AlertState, AlertView, COMMON_CAUSE, Keeper};
 use crate::context::Context;
 use crate::reporters::ReportersPart;
 use crate::reporters::members::{is_about_carrier, needed_carriers};
@@ -19,6 +21,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(super) const OTHERS_START_WITHIN: Duration = Duration::from_secs(600);
 /// A lasting node that has not joined within this time goes by what it remembers.
 pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(30);
+/// Members have stopped together if each has followed another within this time.
+const TOGETHER_WITHIN: Duration = Duration::from_secs(120);
 /// An ephemeral member is remembered for this long after it has gone, since its last alerts may still be on their way.
 const KEEP_EPHEMERAL: Duration = Duration::from_secs(60);
 /// Alerts that are searched for those about forgotten members: 500 in a second.
@@ -134,11 +138,14 @@ fn report_stopped(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
     let overdue = absent
         .iter()
         .filter(|member| reports_as_overdue(node, mesh, member) && !is_needed(member));
-    let problems = overdue.map(|MemberLife { node, since, .. }| {
+    let causes = LazyCell::new(|| causes_of_stops(&node.keeper(), absent));
+    let problems = overdue.map(|MemberLife { node: host, since, .. }| {
         let since = since.unwrap_or(Timestamp::from_millis(0));
         let words =
-            format!("Node {node} stopped at {since}, and is not back: start it, or run `bellwether forget {node}`");
-        Problem::new(Kind::NodeStopped, node, words).context(json!({"node": node}))
+            format!("Node {host} stopped at {since}, and is not back: start it, or run `bellwether forget {host}`");
+        Problem::new(Kind::NodeStopped, host, words)
+            .severity(severity_of_stop(node, host, since))
+            .context(json!({"node": host, COMMON_CAUSE: causes.get(host)}))
     });
     node.keeper()
         .report(Kind::NodeStopped, problems.chain(needed.clone()), |alert| {
@@ -149,6 +156,44 @@ fn report_stopped(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
             let mut lives = mesh.witnessed_lives().into_iter();
             lives.any(|member| member.node.as_str() == alert.subject && !is_missed(&member))
         });
+}
+
+/// A stop that has been a warning stays one, also after a resolution. Earlier releases only warn, and an upgrade must not page for
+/// every host that was turned off long ago.
+fn severity_of_stop(node: &ReportersPart, host: &NodeId, since: Timestamp) -> Severity {
+    let has_warned = |alert: AlertView| {
+        let is_of_this_stop =
+            alert.state != AlertState::Cleared || (alert.resolution.is_some() && alert.last_seen >= since);
+        alert.severity == Severity::Warning && is_of_this_stop
+    };
+    let (profile, key) = (
+        node.uses.profile_of(host.as_str()),
+        Kind::NodeStopped.key(host.as_str()),
+    );
+    match profile.is_some_and(|profile| profile.may_stay_off) || node.uses.alerts().one(&key).is_some_and(has_warned) {
+        true => Severity::Warning,
+        false => Severity::Error,
+    }
+}
+
+/// The [common cause](COMMON_CAUSE) of each stopped member among the `absent` members. Members that have stopped together keep the
+/// cause in the alert of one of them, also if the first is back.
+pub(crate) fn causes_of_stops(keeper: &Keeper, absent: &[MemberLife]) -> BTreeMap<NodeId, String> {
+    let stopped = absent.iter().filter(|member| member.life == Life::Stopped);
+    let mut stops = Vec::from_iter(stopped.filter_map(|member| Some((member.since?, &member.node))));
+    stops.sort();
+    let open = keeper.open(Kind::NodeStopped);
+    let known = BTreeMap::from_iter(
+        open.iter()
+            .filter_map(|alert| Some((&*alert.subject, alert.text(COMMON_CAUSE)?))),
+    );
+    let mut causes = BTreeMap::new();
+    for together in stops.chunk_by(|(one, _), (next, _)| next.since(*one) <= TOGETHER_WITHIN) {
+        let cause = together.iter().find_map(|(_, host)| known.get(host.as_str()));
+        let cause = cause.map_or_else(|| format!("stop at {}", together[0].0), |cause| (*cause).to_owned());
+        causes.extend(together.iter().map(|(_, host)| ((*host).clone(), cause.clone())));
+    }
+    causes
 }
 
 fn report_crashing(node: &ReportersPart, mesh: &Mesh) {

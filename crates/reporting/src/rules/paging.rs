@@ -37,6 +37,9 @@ pub(crate) struct Profile {
     pub(crate) services: BTreeSet<String>,
     /// Whether names were left out. Routes then take the host for one with every service.
     pub(crate) has_more: bool,
+    /// Whether the host has turned `page_when_stopped` off.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_stay_off: bool,
 }
 
 impl Profile {
@@ -50,6 +53,7 @@ impl Profile {
             tags,
             services,
             has_more: bytes > MAX_NAME_BYTES,
+            may_stay_off: false,
         }
     }
 }

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::ServicesPart;
 use super::asking::Census;
-use crate::alerts::{OpenAlert, named};
-use crate::reporters::lives::reports_as_overdue;
+use crate::alerts::{COMMON_CAUSE, Keeper, OpenAlert, named};
+use crate::reporters::lives::{causes_of_stops, reports_as_overdue};
 use crate::rules::services::Card;
 
 const KIND: Kind = Kind::ServiceStopped;
@@ -42,13 +42,15 @@ pub(super) async fn run(node: &ServicesPart) {
         // Behind a cut, the other hosts of a service only seem to be gone.
         if is_due && !node.standing.is_smaller_side() && node.may_blame_others() {
             let census = node.services().census().await;
-            keeper.report(KIND, problems(&census, mesh, &overdue), |alert| is_over(alert, &census));
+            keeper.report(KIND, problems(&census, mesh, &keeper, &overdue), |alert| {
+                is_over(alert, &census)
+            });
             (asked_about, ask_at) = (overdue, node.uptime() + ASK_EVERY);
         }
     }
 }
 
-fn problems(census: &Census, mesh: &Mesh, overdue: &[MemberLife]) -> Vec<Problem> {
+fn problems(census: &Census, mesh: &Mesh, keeper: &Keeper, overdue: &[MemberLife]) -> Vec<Problem> {
     let mut cards: BTreeMap<&String, Vec<&Card>> = BTreeMap::new();
     for card in census.missing.values().flatten() {
         let services = BTreeSet::from_iter(card.services.iter().map(|(service, ..)| service));
@@ -59,11 +61,9 @@ fn problems(census: &Census, mesh: &Mesh, overdue: &[MemberLife]) -> Vec<Problem
             cards.entry(service).or_default().push(card);
         }
     }
-    let gone_at = BTreeMap::from_iter(
-        mesh.absent_lives()
-            .into_iter()
-            .map(|member| (member.node, member.since)),
-    );
+    let absent = mesh.absent_lives();
+    let causes = causes_of_stops(keeper, &absent);
+    let gone_at = BTreeMap::from_iter(absent.into_iter().map(|member| (member.node, member.since)));
     let of_service = |(service, mut cards): (&String, Vec<&Card>)| {
         // A host that is not known to have gone comes first: it may only be late with its answer.
         cards.sort_by_key(|card| gone_at.get(&card.node).copied().flatten().map(std::cmp::Reverse));
@@ -77,6 +77,7 @@ fn problems(census: &Census, mesh: &Mesh, overdue: &[MemberLife]) -> Vec<Problem
         hosts.truncate(MAX_LISTED);
         let mut context = json!({
             "service": service, "status": "unknown", "node": last.node, "nodes": hosts, "stopped_at": stopped_at,
+            COMMON_CAUSE: causes.get(&last.node),
         });
         if !last.tags.is_empty() {
             context["tags"] = json!(last.tags);

@@ -38,7 +38,7 @@ impl Fleet {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stopped_node_stays_listed_and_raises_a_warning_until_it_is_forgotten() {
+async fn a_stopped_node_stays_listed_and_has_an_alert_until_it_is_forgotten() {
     let mut fleet = Fleet::of(&[""; 3]).await;
     fleet.stop(3).await;
     sleep(9 * MINUTE).await;

@@ -106,9 +106,15 @@ pub(crate) async fn check(
 
 /// Whether an alert is about lost hosts, or about what follows from their absence.
 pub(crate) fn is_of_losses(key: &str) -> bool {
-    ["node_failure:", "node_cut_off:", "zone_unreachable:", "stream_"]
-        .iter()
-        .any(|start| key.starts_with(start))
+    [
+        "node_failure:",
+        "node_stopped:",
+        "node_cut_off:",
+        "zone_unreachable:",
+        "stream_",
+    ]
+    .iter()
+    .any(|start| key.starts_with(start))
 }
 
 fn check_pager(pager: &Pager, truth: &Truth) -> Result<(), String> {

@@ -3,6 +3,7 @@
 mod losses;
 mod services;
 mod sites;
+mod stops;
 mod upkeep;
 
 use std::collections::BTreeMap;

@@ -203,12 +203,9 @@ impl Truth {
         let troubles = self.troubles();
         self.acknowledged
             .retain(|trouble, _| known.contains(trouble) && troubles.contains(trouble));
-        for new in troubles
-            .difference(&known)
-            .filter(|new| !matches!(new, Trouble::Stopped(_)))
-        {
+        for new in troubles.difference(&known) {
             *self.pages.entry(*new).or_default() += 1;
-            if matches!(new, Trouble::Lost(_) | Trouble::Unlinked) {
+            if matches!(new, Trouble::Lost(_) | Trouble::Stopped(_) | Trouble::Unlinked) {
                 self.losses.entry(*new).or_default().0 += 1;
             }
         }

@@ -57,7 +57,7 @@ impl Keeper {
                 let stop = || {
                     let (key, book) = (Kind::NodeStopped.key(node.as_str()), alerts.book.lock());
                     book.ongoing_of(&key)
-                        .find(|alert| alert.severity >= Severity::Error)
+                        .find(|alert| alert.severity == Severity::Critical)
                         .as_ref()
                         .map(paged)
                 };
@@ -78,7 +78,7 @@ impl Keeper {
         cause.unwrap_or_default()
     }
 
-    /// A stop pages nobody, so what follows from it has to, unless a silence shows that somebody knows of the stop.
+    /// A stop pages only when it is overdue, so what follows from it has to, unless a silence shows that somebody knows of it.
     fn planned_absence(&self, node: &NodeId) -> Option<Cause> {
         let is_planned = self.node.is_host_silenced(node.as_str()) && !LivingMembers::of(&self.node).has_node(node);
         is_planned.then(|| Cause::Paged(Kind::NodeStopped.key(node.as_str())))

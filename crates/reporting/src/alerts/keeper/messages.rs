@@ -62,7 +62,7 @@ impl Keeper {
         }
         // Both ends of a link may raise its alert, and send it to an on-call service, before they hear of each other. So may
         // all guests of a stopped carrier.
-        let is_of_carrier = problem.kind == Kind::NodeStopped && problem.severity >= Severity::Error;
+        let is_of_carrier = problem.kind == Kind::NodeStopped && problem.severity == Severity::Critical;
         if (problem.kind == Kind::LinkMissing || is_of_carrier) && !problem.context.contains_key(PAGED_AS) {
             let key = problem.key();
             integration.id_from = self.node.state.book.lock().shared_id(&key, &key);

@@ -30,7 +30,8 @@ impl Default for OwnProfile {
 impl OwnProfile {
     /// Call it once a second. It also restores a profile that was removed while this node was away.
     pub(crate) fn check(&mut self, node: &AlertsPart, services: BTreeSet<String>) {
-        let (host, profile) = (node.id().as_str(), Profile::new(node.tags(), services));
+        let (host, mut profile) = (node.id().as_str(), Profile::new(node.tags(), services));
+        profile.may_stay_off = !node.integration.settings.borrow().alerting.page_when_stopped;
         let profile = Some(&profile).filter(|profile| **profile != Profile::default());
         let is_known = node.uses.read().profiles.get(host) == profile;
         if !is_known && self.0.take(1, node.uptime()) {

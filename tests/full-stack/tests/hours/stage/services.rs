@@ -51,8 +51,18 @@ impl Stage {
         }
     }
 
-    /// These alerts about services are open at every node, and have an incident unless they are warnings. Services have paged
-    /// `pages` times so far.
+    /// The stop of a host has paged once, with these words.
+    #[track_caller]
+    pub(super) fn expect_page_about(&self, host: &str, words: &str) {
+        let (pager, key) = (self.pager.lock(), format!("node_stopped:{host}"));
+        let mut pages = pager.requests.iter().map(|request| &request["payload"]);
+        let page = pages.find(|page| page["custom_details"]["key"] == key).unwrap();
+        assert!(page["summary"].as_str().unwrap().contains(words), "{page}");
+        assert_eq!(pager.pages[&key], 1);
+    }
+
+    /// These alerts about services are open at every node, and have an incident unless they are warnings, or page with their
+    /// stopped hosts. Services have paged `pages` times so far.
     #[track_caller]
     pub(super) fn expect_of_services(&self, keys: &[&str], pages: usize) {
         let is_of_service = |key: &String| key.starts_with("service_");
@@ -64,8 +74,13 @@ impl Stage {
             assert_eq!(Vec::from_iter(ongoing.filter(is_of_service)), keys, "at n{host}");
         }
         let pager = self.pager.lock();
-        let paging = Vec::from_iter(keys.iter().copied().filter(|key| !key.starts_with("service_degraded")));
-        assert_eq!(Vec::from_iter(pager.open().into_iter().filter(is_of_service)), paging);
+        let paging = Vec::from_iter(
+            keys.iter()
+                .copied()
+                .filter(|key| key.starts_with("service_health_failure")),
+        );
+        let is_own = |key: &String| is_of_service(key) && !key.starts_with("service_stopped");
+        assert_eq!(Vec::from_iter(pager.open().into_iter().filter(is_own)), paging);
         let counts = pager.pages.iter().filter(|(key, _)| is_of_service(key));
         assert_eq!(counts.map(|(_, count)| count).sum::<usize>(), pages);
     }
@@ -107,15 +122,24 @@ fn a_service_pages_ten_minutes_after_its_last_host_was_shut_down() {
         stage.pass_minutes(9).await;
         stage.expect_of_services(&[], 0);
         stage.pass_minutes(2).await;
-        stage.expect_of_services(&["service_stopped:mail"], 1);
+        stage.expect_of_services(&["service_stopped:mail"], 0);
+        stage.expect_page_about("n4", "The same for mail");
 
         stage.stop(&[1, 2, 3]).await;
         stage.start(&[1, 2, 3]).await;
-        for (host, left) in [(4, &["service_stopped:mail"][..]), (5, &[])] {
+        for (host, left, open) in [
+            (
+                4,
+                &["service_stopped:mail"][..],
+                &["node_stopped:n5", "service_stopped:mail"][..],
+            ),
+            (5, &[], &[]),
+        ] {
             stage.pass_minutes(1).await;
             stage.fleet.node(2).forget(&id(host)).await.unwrap();
             stage.pass_minutes(1).await;
-            stage.expect_of_services(left, 1);
+            stage.expect_of_services(left, 0);
+            stage.expect_incidents(open, 2);
         }
     });
 }
@@ -132,10 +156,12 @@ fn planned_work_pages_only_when_it_is_overdue_and_a_retirement_never() {
         stage.pass_minutes(13).await;
         stage.expect_of_services(&[], 0);
         stage.pass_minutes(2).await;
-        stage.expect_of_services(&["service_stopped:mail"], 1);
+        stage.expect_of_services(&["service_stopped:mail"], 0);
+        stage.expect_page_about("n4", "The same for mail");
+        assert!(!stage.pager.lock().pages.contains_key("node_stopped:n5"));
         stage.fleet.node(2).services().forget("mail", None).await;
         stage.pass_minutes(1).await;
-        stage.expect_of_services(&[], 1);
+        stage.expect_of_services(&[], 0);
     });
 }
 

@@ -9,28 +9,28 @@ use crate::layout::Layout;
 impl Stage {
     /// These alerts have an incident, and there have been `pages` so far.
     #[track_caller]
-    fn expect_incidents(&self, keys: &[&str], pages: usize) {
+    pub(super) fn expect_incidents(&self, keys: &[&str], pages: usize) {
         let pager = self.pager.lock();
         assert_eq!(Vec::from_iter(pager.open()), keys);
         assert_eq!(pager.pages.values().sum::<usize>(), pages, "{:?}", pager.pages);
     }
 
-    async fn silence_host(&self, host: usize) {
+    pub(super) async fn silence_host(&self, host: usize) {
         let new = NewSilence::new(Selector::default().host(format!("n{host}")), 60 * MINUTE, "new kernel");
         self.fleet.node(host).alerts().silences().add(new, "ann").await.unwrap();
     }
 }
 
 #[test]
-fn a_zone_that_is_shut_down_pages_only_for_the_service_that_runs_nowhere_else() {
+fn a_zone_that_is_shut_down_pages_once_for_its_host_and_the_service_that_runs_nowhere_else() {
     play_in(Layout::TwoZones, 2, async |stage| {
         stage.report_job(2, "mail");
         stage.pass_minute().await;
         stage.stop(&[2, 1]).await;
         stage.start(&[1]).await;
         stage.pass_minutes(12).await;
-        stage.expect_incidents(&["service_stopped:mail"], 1);
-        assert!(stage.fleet.node(1).alerts().is_raised("node_stopped:n2"));
+        stage.expect_incidents(&["node_stopped:n2"], 1);
+        assert!(stage.fleet.node(1).alerts().is_raised("service_stopped:mail"));
         stage.fleet.node(1).forget_zone(&"even".parse().unwrap()).await.unwrap();
         stage.pass_minute().await;
         stage.expect_incidents(&[], 1);
