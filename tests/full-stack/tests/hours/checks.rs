@@ -117,6 +117,28 @@ pub(crate) fn is_of_losses(key: &str) -> bool {
     .any(|start| key.starts_with(start))
 }
 
+/// Whether a person can see a trouble in the `open` incidents. Without a majority, any incident about lost hosts may stand for a host.
+pub(crate) fn is_covered(trouble: Trouble, open: &BTreeSet<String>, truth: &Truth) -> bool {
+    let is_of_hosts = |key: &str| is_of_losses(key) && !key.starts_with("stream_") && !key.starts_with("node_stopped:");
+    let may_be_any = truth.has_lost_majority && matches!(trouble, Trouble::Lost(_));
+    open.iter()
+        .any(|key| name_of(key) == trouble.name() || (may_be_any && is_of_hosts(key)))
+}
+
+/// "Over" means over: a trouble that has had an incident has one at every moment for as long as it is `lasting`.
+pub(crate) fn check_ends(pager: &mut Pager, lasting: &BTreeSet<Trouble>, truth: &Truth) -> Result<(), Violation> {
+    for open in std::mem::take(&mut pager.after_ends) {
+        if let Some(trouble) = lasting.iter().find(|trouble| !is_covered(**trouble, &open, truth)) {
+            let words = format!("{trouble:?} was called over: only {open:?} stayed open");
+            return Err(Violation {
+                place: Place::Pager,
+                words,
+            });
+        }
+    }
+    Ok(())
+}
+
 fn check_pager(pager: &Pager, truth: &Truth) -> Result<(), String> {
     let is_exact = |name: &String| !(truth.has_lost_majority && is_of_losses(name));
     let paging = truth
@@ -166,10 +188,9 @@ fn check_losses(pager: &Pager, truth: &Truth) -> Result<(), String> {
     missed.retain(|one| matches!(one, Trouble::Lost(_)) && !open.contains(&one.name()) && !open.iter().any(is_of_side));
     let has_lost_zone = |host| {
         let zone = truth.layout.zone_of(host);
-        truth.count_zone_of(host).0 == 0
-            && open
-                .iter()
-                .any(|key| key.starts_with("zone_unreachable:") && key.ends_with(zone))
+        // That incident also stands for a host until the hosts that have returned to its zone report it.
+        open.iter()
+            .any(|key| key.starts_with("zone_unreachable:") && key.ends_with(zone))
     };
     missed.retain(|one| !matches!(one, Trouble::Lost(host) if has_lost_zone(*host)));
     same("the lost hosts without an incident", &missed, &BTreeSet::new())

@@ -75,6 +75,11 @@ fn problems_in_one_of_two_zones_page_once_and_are_shown_in_both() {
 }
 
 #[test]
+fn a_site_of_which_one_host_returns_is_not_called_over() {
+    holds_in(Layout::TwoZones, 4, &[KillBoth(2, 4), Start(2), Wait(15)]);
+}
+
+#[test]
 fn guests_live_through_a_random_story() {
     lives_through_a_random_story(Layout::Guests { carriers: 2 }, HOSTS, 1);
 }

@@ -23,6 +23,8 @@ pub(crate) struct Pager {
     pub(crate) pages: BTreeMap<String, usize>,
     /// The bodies of the requests on which the service has acted.
     pub(crate) requests: Vec<Value>,
+    /// What was [open](Self::open) after each end of an incident.
+    pub(crate) after_ends: Vec<BTreeSet<String>>,
     pub(crate) outage: Option<Outage>,
     /// The hosts that have called the heartbeat URL, which outages spare.
     pub(crate) heartbeats: Vec<usize>,
@@ -65,6 +67,7 @@ impl Pager {
         );
         if action == "resolve" {
             self.incidents.remove(&id);
+            self.after_ends.push(self.open());
         } else if action == "trigger" && self.incidents.insert(id, key.clone()).is_none() {
             *self.pages.entry(key).or_default() += 1;
         }

@@ -24,7 +24,7 @@ use bellwether_outside::{Endpoints, Settings};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::checks::{Violation, check, is_of_losses, name_of};
+use crate::checks::{Violation, check, check_ends, is_covered, is_of_losses, name_of};
 use crate::hosts::{Fleet, Machine, id};
 use crate::layout::Layout;
 use crate::outages::Outage;
@@ -61,11 +61,15 @@ pub(crate) async fn play(layout: Layout, hosts: usize, story: &[Step]) -> Result
         assert!(stage.truth.allows(*step), "{step:?} is not possible");
         let (mut still_open, open) = (stage.truth.ending_late(), stage.pager.lock().open());
         still_open.retain(|late| open.iter().any(|key| name_of(key) == late.name()));
+        let mut lasting = stage.truth.troubles();
+        lasting.retain(|trouble| is_covered(*trouble, &open, &stage.truth) && *step != Step::Resolve(*trouble));
         stage.truth.take(*step);
+        lasting.retain(|trouble| stage.truth.troubles().contains(trouble));
         stage.pager.lock().outage = Outage::draw(&mut outages, &stage.truth, *step);
         stage.take(*step).await;
         for left in (0..step.minutes()).rev() {
             stage.pass_minute().await;
+            check_ends(&mut stage.pager.lock(), &lasting, &stage.truth)?;
             if left == 0 || (matches!(step, Step::Wait(_)) && left.is_multiple_of(CHECK_EVERY)) {
                 stage.settle_pages(*step, &still_open);
                 check(&stage.fleet, &stage.endpoints, &stage.pager, &stage.truth).await?;
