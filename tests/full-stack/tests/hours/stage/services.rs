@@ -195,3 +195,15 @@ fn a_program_behind_a_balancer_is_one_service() {
         stage.expect_of_services(&[], 2);
     });
 }
+
+#[test]
+fn a_failure_that_becomes_a_degradation_has_its_warning_before_it_ends() {
+    play(1, async |stage| {
+        let program = stage.fleet.node(1).integration();
+        for (status, time) in [("unhealthy", MINUTE), ("degraded", MINUTE / 3)] {
+            program.broadcast_health_update("cart", status, json!({})).unwrap();
+            sleep(time).await;
+        }
+        stage.expect_of_services(&["service_degraded:cart"], 1);
+    });
+}
