@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::RwLock;
@@ -18,6 +18,7 @@ use crate::refusals::{Refusal, RefusalReport, Refusals};
 use crate::revoked::Revoked;
 use crate::token::TokenKeys;
 use crate::tokens_in_use::{TokenInUse, TokenOfKey, TokensInUse};
+use crate::user::USER_PREFIX;
 
 /// Authenticates clients by the access policy of a node. Cheap to clone; clones share their state.
 #[derive(Debug, Clone)]
@@ -36,6 +37,7 @@ struct Inner {
     refusals: Refusals,
     tokens_in_use: TokensInUse,
     changes: watch::Sender<()>,
+    has_served_forwarded: AtomicBool,
 }
 
 /// Says whether a name is blocked. The node has the list, so a block holds from the moment at which it arrives.
@@ -87,6 +89,7 @@ impl Access {
             refusals: Refusals::default(),
             tokens_in_use: TokensInUse::default(),
             changes: watch::Sender::default(),
+            has_served_forwarded: AtomicBool::new(false),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -178,7 +181,12 @@ impl Access {
         self.announce_change();
     }
 
-    pub(crate) fn is_blocked(&self, name: &str) -> bool {
+    /// Whether the name of a client is blocked, or the maker of its token.
+    pub(crate) fn is_client_blocked(&self, name: &str, presented: &Presented) -> bool {
+        self.is_blocked(name) || presented.maker().is_some_and(|maker| self.is_blocked(maker))
+    }
+
+    fn is_blocked(&self, name: &str) -> bool {
         name != ANONYMOUS
             && self
                 .inner
@@ -192,6 +200,18 @@ impl Access {
     /// Call this from one task, every few seconds.
     pub fn take_refusals(&self, now: Duration) -> Vec<RefusalReport> {
         self.inner.refusals.take(now)
+    }
+
+    /// Notes that a listener without access control has served a request that a proxy has forwarded.
+    #[doc(hidden)]
+    pub fn note_forwarded(&self) {
+        self.inner.has_served_forwarded.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a forwarded request was [noted](Self::note_forwarded) since the previous call.
+    #[doc(hidden)]
+    pub fn take_forwarded(&self) -> bool {
+        self.inner.has_served_forwarded.swap(false, Ordering::Relaxed)
     }
 
     /// The number of open sessions, of all principals together.
@@ -245,7 +265,9 @@ impl Access {
         let presented = verified.map_err(|err| self.count_auth_error(err, &ANONYMOUS.into()))?;
         let resolved = self.check_token(&presented, now);
         match resolved.and_then(|()| active_policy.resolve(&presented)) {
-            Ok((name, _)) if self.is_blocked(&name) => Err(self.count_auth_error(AuthenticateError::Blocked, &name)),
+            Ok((name, _)) if self.is_client_blocked(&name, &presented) => {
+                Err(self.count_auth_error(AuthenticateError::Blocked, &name))
+            }
             Ok((name, rights)) => Ok(Caller::new(self, name, presented, (active_policy.version, Ok(rights)))),
             Err(err) => Err(self.count_auth_error(err, &presented.name())),
         }
@@ -257,13 +279,16 @@ impl Access {
             return Ok(());
         };
         let revoked = self.inner.revoked.read();
-        if revoked.contains(&token.claims.id) {
+        if revoked.contains(&token.claims.id) || token.claims.maker_token.is_some_and(|id| revoked.contains(&id)) {
             return Err(AuthenticateError::Revoked);
         }
         if token.claims.is_expired(now) {
             return Err(AuthenticateError::Expired);
         }
-        self.inner.tokens_in_use.on_used(&token.claims, token.key, now);
+        // Users are many, and get their next token without an operator.
+        if token.claims.maker.is_none() {
+            self.inner.tokens_in_use.on_used(&token.claims, token.key, now);
+        }
         Ok(())
     }
 
@@ -277,7 +302,9 @@ impl Access {
     }
 
     pub(crate) fn count_auth_error(&self, err: AuthenticateError, principal: &Arc<str>) -> AuthenticateError {
-        self.count_refusal(err.into(), principal, None);
+        if err != AuthenticateError::Expired || !principal.starts_with(USER_PREFIX) {
+            self.count_refusal(err.into(), principal, None);
+        }
         err
     }
 

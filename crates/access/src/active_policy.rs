@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bellwether_lock::Mutex;
-use bellwether_message::{KeyId, KeyRing};
+use bellwether_message::{Instance, KeyId, KeyRing};
 
 use crate::access::{AuthenticateError, Credentials};
 use crate::claims::Claims;
@@ -12,6 +12,7 @@ use crate::limits::Limits;
 use crate::policy::{ANONYMOUS, Policy, Principal};
 use crate::rules::{Grant, Rules};
 use crate::token::TokenKeys;
+use crate::user;
 
 /// Verified tokens that are cached with their rules. When full, the cache is cleared.
 const MAX_CACHED_TOKENS: usize = 1024;
@@ -74,6 +75,11 @@ impl Presented {
             Self::Nothing | Self::Peer { .. } | Self::UnverifiedToken => None,
         }
     }
+
+    /// The principal that has made the token, if it is that of a user.
+    pub(crate) fn maker(&self) -> Option<&str> {
+        self.token()?.claims.maker.as_deref()
+    }
 }
 
 /// The permissions and limits of a client.
@@ -135,8 +141,12 @@ impl ActivePolicy {
         Ok(match (credentials, &self.closed) {
             (Credentials::Anonymous, _) => Presented::Nothing,
             (Credentials::Peer { uid, gid }, _) => Presented::Peer { uid, gid },
-            (Credentials::Token(_), None) => Presented::UnverifiedToken,
-            (Credentials::Token(text), Some(_)) => Presented::Token(self.verify_token(text)?),
+            (Credentials::Token(text), closed) => match self.verify_token(text) {
+                // No policy gives a user more than its token.
+                Ok(token) if token.claims.maker.is_some() => Presented::RequiredToken(token),
+                _ if closed.is_none() => Presented::UnverifiedToken,
+                verified => Presented::Token(verified?),
+            },
         })
     }
 
@@ -199,7 +209,15 @@ impl ActivePolicy {
 
     fn evaluate_claims(&self, claims: &Claims, key: KeyId) -> VerifiedToken {
         let mut principals = self.closed.iter().flat_map(|closed| &closed.principals);
-        let (grant, limits) = match principals.find(|(_, principal)| principal.name == claims.name) {
+        let name = claims.maker.as_ref().unwrap_or(&claims.name);
+        let (grant, limits) = match principals.find(|(_, principal)| principal.name == *name) {
+            of_maker if claims.maker.is_some() => {
+                let mut grant = claims.grant.clone();
+                if let Some((rules, _)) = of_maker {
+                    rules.add_denials(Instance::Events, &mut grant);
+                }
+                (grant, user::limits(&self.limits))
+            }
             Some((_, principal)) => (
                 claims.grant.clone().with(&principal.grant),
                 principal.limits.over(&self.limits),

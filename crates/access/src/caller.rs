@@ -10,13 +10,14 @@ use bellwether_message::dead_letter::{is_of_dead_letters, original_topic};
 use bellwether_message::{Envelope, Instance, Pattern, Timestamp};
 
 use crate::access::{Access, AuthenticateError};
-use crate::active_policy::{Presented, Rights};
+use crate::active_policy::{Presented, Rights, VerifiedToken};
 use crate::coverage::Coverage;
 use crate::denied::{Action, Denied};
 use crate::limits::{LimitExceeded, Limits};
 use crate::role::SILENCES;
-use crate::rules::{AccessRequest, Rules};
+use crate::rules::{AccessRequest, Grant, Rules};
 use crate::session::Session;
+use crate::user::USER_PREFIX;
 
 /// Sessions of a principal beyond its limit of connections, reserved for probes and operators.
 pub const OPERATOR_SESSIONS: u32 = 64;
@@ -77,9 +78,31 @@ impl Caller {
         self.0.presented.token().map(|token| token.claims.name.as_str())
     }
 
-    /// Whether the caller's name has been blocked since it was authenticated.
+    /// The application's name for the caller, if it holds the [token of a user](Self::make_user_token). Its principal is
+    /// called `user:NAME`.
+    pub fn user_name(&self) -> Option<&str> {
+        self.0.presented.maker().and(self.name().strip_prefix(USER_PREFIX))
+    }
+
+    pub(crate) fn token(&self) -> Option<&VerifiedToken> {
+        self.0.presented.token()
+    }
+
+    pub(crate) fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    /// The caller's permissions as they are now. `None`: everything is permitted.
+    pub(crate) fn rules(&self) -> Option<Arc<Rules>> {
+        self.0.with_rights(|rights| match rights {
+            Ok(rights) => rights.rules.clone(),
+            Err(_) => Some(Arc::new(Rules::new(&Grant::default()))),
+        })
+    }
+
+    /// Whether the caller's name, or the maker of its token, has been blocked since it was authenticated.
     pub fn is_blocked(&self) -> bool {
-        self.0.access.is_blocked(self.name())
+        self.0.access.is_client_blocked(self.name(), &self.0.presented)
     }
 
     /// Checks that the caller is still served: its token is neither expired nor revoked, its name is not blocked, and the
@@ -214,13 +237,20 @@ impl Caller {
         self.may_take(instance, pattern, Rules::forward_coverage)
     }
 
+    /// Whether all messages for a pattern may go to an endpoint of the caller. Unlike [`may_forward`](Self::may_forward), this
+    /// counts no refusal.
+    pub fn has_forward_permission(&self, instance: Instance, pattern: &Pattern) -> bool {
+        self.permitted(|rules| rules.forward_coverage(instance, pattern)) == Some(Coverage::All)
+    }
+
     fn may_take(
         &self,
         instance: Instance,
         pattern: &Pattern,
         coverage: fn(&Rules, Instance, &Pattern) -> Option<Coverage>,
     ) -> Result<Coverage, Denied> {
-        match self.permitted(|rules| coverage(rules, instance, pattern)) {
+        let permitted = self.permitted(|rules| coverage(rules, instance, pattern));
+        match permitted.filter(|_| self.user_name().is_none()) {
             Some(Coverage::All) => Ok(Coverage::All),
             less => {
                 let denied = self.deny(Action::Subscribe, Some((instance, pattern.as_str())));
@@ -328,6 +358,11 @@ impl Caller {
         self.evaluate(AccessRequest::Administer).is_some()
     }
 
+    /// Whether the caller has the permission `administer_endpoints`. This counts no refusal.
+    pub fn has_endpoints_permission(&self) -> bool {
+        self.evaluate(AccessRequest::AdministerEndpoints).is_some()
+    }
+
     /// Whether the caller may publish to a topic. Unlike [`may_publish`](Self::may_publish), this counts no refusal.
     pub fn has_topic_permission(&self, instance: Instance, topic: &str) -> bool {
         self.evaluate(AccessRequest::Publish(instance, topic)).is_some()
@@ -336,8 +371,7 @@ impl Caller {
     /// Whether the caller may add and end silences: by `administer_endpoints`, or by the permission to publish to
     /// `alerts:$silences`. This counts no refusal.
     pub fn has_silence_permission(&self) -> bool {
-        self.evaluate(AccessRequest::AdministerEndpoints).is_some()
-            || self.has_topic_permission(Instance::Alerts, SILENCES)
+        self.has_endpoints_permission() || self.has_topic_permission(Instance::Alerts, SILENCES)
     }
 
     /// Whether the caller may see members, instances, subscribers, alerts and metrics.
@@ -386,8 +420,12 @@ impl Caller {
     fn open_session_beyond(&self, reserve: u32) -> Result<Session, LimitExceeded> {
         let limits = self.limits();
         let limit = limits.connections;
-        // A caller that is not served has a limit of 0, and gets none of the reserve either.
-        let reserve = if limit == 0 { 0 } else { reserve };
+        // A caller that is not served has a limit of 0, and gets none of the reserve either. Nor does a user.
+        let reserve = if limit == 0 || self.user_name().is_some() {
+            0
+        } else {
+            reserve
+        };
         let account = self.0.access.account(&self.0.name, &limits);
         match account.add_connection(limit, reserve) {
             Ok(slots) => Ok(Session::new(

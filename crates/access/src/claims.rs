@@ -70,6 +70,12 @@ pub struct Claims {
     /// The permissions of its holder.
     #[serde(rename = "may")]
     pub grant: Grant,
+    /// For the token of a user: the principal that has asked a node for it. Nodes of 0.6.0 and earlier refuse such a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maker: Option<String>,
+    /// The token of the maker, if it had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maker_token: Option<TokenId>,
 }
 
 impl Claims {
@@ -101,6 +107,8 @@ impl Claims {
             issued_at,
             expires_at: issued_at.saturating_add(age.as_secs()),
             grant,
+            maker: None,
+            maker_token: None,
         })
     }
 

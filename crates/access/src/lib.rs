@@ -43,6 +43,7 @@ mod rules;
 mod session;
 mod token;
 mod tokens_in_use;
+mod user;
 
 pub use self::access::{Access, AuthenticateError, Credentials};
 pub use self::caller::{Caller, OPERATOR_SESSIONS};
@@ -60,6 +61,7 @@ pub use self::rules::{AccessRequest, Grant, Rules};
 pub use self::session::{Permit, Session};
 pub use self::token::{MAX_TOKEN_BYTES, TOKEN_PREFIX, TokenError, TokenKeys};
 pub use self::tokens_in_use::{TokenInUse, TokenOfKey};
+pub use self::user::{MAX_USER_TOKEN_AGE, UserTokenError, UserTokenRequest};
 
 /// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]

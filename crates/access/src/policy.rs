@@ -9,6 +9,7 @@ use crate::claims::ClaimsError;
 use crate::limits::{Limits, LimitsOverride};
 use crate::permission::{Permission, PermissionError};
 use crate::rules::Grant;
+use crate::user::USER_PREFIX;
 
 /// The name of clients without credentials.
 pub const ANONYMOUS: &str = "anonymous";
@@ -151,6 +152,14 @@ impl Principal {
             true => Ok(()),
             false => Err(ClaimsError::Name { given: excerpt(name) }),
         }
+    }
+
+    /// Checks whether a text is a name that can be blocked: that of a principal, or `user:NAME`.
+    ///
+    /// # Errors
+    /// [`ClaimsError::Name`] if it is not.
+    pub fn check_name_to_block(name: &str) -> Result<(), ClaimsError> {
+        Self::check_name(name.strip_prefix(USER_PREFIX).unwrap_or(name))
     }
 }
 

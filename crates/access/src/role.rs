@@ -2,6 +2,7 @@
 
 use crate::permission::Permission;
 use crate::rules::Grant;
+use crate::user::TOKENS;
 
 /// The topic of `alerts` whose publishers may add and end silences. Nothing is published there, and no wildcard allows it.
 pub(crate) const SILENCES: &str = "$silences";
@@ -32,7 +33,7 @@ impl Role {
                 ..Self::Viewer.grant()
             },
             Self::Admin => Grant {
-                allow_publish: permissions(&["*"]),
+                allow_publish: permissions(&["*", &format!("events:{TOKENS}")]),
                 allow_subscribe: permissions(&["*", "security:*", "audit:*"]),
                 administer: true,
                 administer_endpoints: true,

@@ -155,6 +155,28 @@ impl Rules {
         coverage(instance, (pattern, Selected::Work), allow, deny)
     }
 
+    /// The first pattern in an instance that other rules allow, and these rules do not allow as a whole. Denials do not count.
+    pub(crate) fn first_lacking<'a>(&self, other: &'a Self, instance: Instance) -> Option<&'a Pattern> {
+        let pairs = [(&self.publish, &other.publish), (&self.subscribe, &other.subscribe)];
+        pairs.into_iter().find_map(|(own, other)| {
+            let (own, other) = (&own[instance.index()].allow, &other[instance.index()].allow);
+            let is_lacking =
+                |wanted: &&Pattern| coverage(instance, (wanted, Selected::Work), own, &[]) != Some(Coverage::All);
+            other.iter().find(is_lacking)
+        })
+    }
+
+    /// Adds the denials of an instance to a grant.
+    pub(crate) fn add_denials(&self, instance: Instance, grant: &mut Grant) {
+        for (rules, denials) in [
+            (&self.publish, &mut grant.deny_publish),
+            (&self.subscribe, &mut grant.deny_subscribe),
+        ] {
+            let patterns = rules[instance.index()].deny.iter().cloned();
+            denials.extend(patterns.map(|pattern| Permission::new(instance, pattern)));
+        }
+    }
+
     /// The patterns of the topics that must not be received.
     pub(crate) fn denials(&self, instance: Instance) -> &[Pattern] {
         self.subscribe.get(instance.index()).map_or(&[], |rules| &rules.deny)

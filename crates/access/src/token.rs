@@ -66,11 +66,17 @@ impl TokenKeys {
     ///
     /// # Errors
     /// [`TokenError::TooLong`] if it would be longer than [`MAX_TOKEN_BYTES`].
-    pub fn sign(&self, mut claims: Claims) -> Result<String, TokenError> {
+    pub fn sign(&self, claims: Claims) -> Result<String, TokenError> {
+        self.sign_with(claims, None)
+    }
+
+    /// Makes a token with the key of this id, or else with the first key.
+    pub(crate) fn sign_with(&self, mut claims: Claims, id: Option<KeyId>) -> Result<String, TokenError> {
         claims.cluster.clone_from(&self.cluster);
         let payload = serde_json::to_vec(&claims).map_err(|_| TokenError::Malformed)?;
         let mut token = format!("{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(payload));
-        let (_, mut key) = self.keys.first().cloned().ok_or(TokenError::Forged)?;
+        let key = self.keys.iter().find(|(known, _)| id.is_none_or(|id| id == *known));
+        let (_, mut key) = key.cloned().ok_or(TokenError::Forged)?;
         key.update(token.as_bytes());
         let tag = key.finalize().into_bytes();
         token.push('.');

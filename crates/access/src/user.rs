@@ -1,0 +1,150 @@
+//! The users of an application: holders of tokens that its backend has asked a node for.
+
+use std::time::Duration;
+
+use bellwether_message::{Instance, Pattern, Timestamp, Topic};
+
+use crate::caller::Caller;
+use crate::claims::{Claims, ClaimsError, TokenId};
+use crate::denied::Denied;
+use crate::limits::Limits;
+use crate::permission::Permission;
+use crate::rules::{Grant, Rules};
+use crate::token::TokenError;
+
+/// The longest time that a user's token can be valid: a day.
+pub const MAX_USER_TOKEN_AGE: Duration = Duration::from_secs(86_400);
+/// The topic of `events` whose publishers may make tokens for users. Nothing is published there, and no wildcard allows it.
+pub(crate) const TOKENS: &str = "$tokens";
+/// Comes before the name of a user, wherever that stands among the names of principals. These cannot have a colon.
+pub(crate) const USER_PREFIX: &str = "user:";
+
+/// The limits of each user. The general limits apply where they are lower.
+pub(crate) fn limits(general: &Limits) -> Limits {
+    Limits {
+        connections: general.connections.min(16),
+        subscriptions: general.subscriptions.min(256),
+        messages_per_second: Some(general.messages_per_second.unwrap_or(u32::MAX).min(20)),
+        bytes_per_second: Some(general.bytes_per_second.unwrap_or(u64::MAX).min(64 << 10)),
+        queued_bytes: general.queued_bytes.min(1 << 20),
+        payload_bytes: general.payload_bytes.min(64 << 10),
+    }
+}
+
+/// What a backend asks for.
+#[derive(Debug, Clone)]
+pub struct UserTokenRequest {
+    /// The application's name for the user.
+    pub name: String,
+    /// Topics of `events` that the user may publish to.
+    pub allow_publish: Vec<Permission>,
+    /// Topics of `events` that the user may receive.
+    pub allow_subscribe: Vec<Permission>,
+    /// For how long the token is valid, unless the token of its maker expires earlier.
+    pub age: Duration,
+}
+
+impl Caller {
+    /// Whether the caller may make tokens for users: by the permission to publish to `events:$tokens`, which no user has.
+    ///
+    /// # Errors
+    /// [`Denied`] if it may not.
+    pub fn may_make_tokens(&self) -> Result<(), Denied> {
+        self.may_publish(Instance::Events, TOKENS)
+    }
+
+    /// Makes a token for a user, with a part of the caller's rights and all its denials. Returns the token and its claims.
+    ///
+    /// # Errors
+    /// [`UserTokenError`]
+    pub fn make_user_token(
+        &self,
+        request: UserTokenRequest,
+        id: TokenId,
+        now: Timestamp,
+    ) -> Result<(String, Claims), UserTokenError> {
+        self.may_make_tokens()?;
+        if !(Duration::from_secs(1)..=MAX_USER_TOKEN_AGE).contains(&request.age) {
+            return Err(UserTokenError::Age);
+        }
+        let grant = Grant {
+            allow_publish: request.allow_publish,
+            allow_subscribe: request.allow_subscribe,
+            ..Grant::default()
+        };
+        let mut wanted = grant.allow_publish.iter().chain(&grant.allow_subscribe);
+        if let Some(other) = wanted.find(|permission| !is_for_users(permission)) {
+            return Err(UserTokenError::Topics(other.clone()));
+        }
+        let mut claims = Claims::new(id, &request.name, grant, now, request.age)?;
+        self.restrict(&mut claims.grant)?;
+        claims.name.insert_str(0, USER_PREFIX);
+        claims.maker = Some(self.name().to_owned());
+        let own = self.token();
+        if let Some(own) = own {
+            claims.maker_token = Some(own.claims.id);
+            claims.expires_at = claims.expires_at.min(own.claims.expires_at);
+        }
+        let policy = self.access().active_policy();
+        let keys = policy.keys.as_ref().ok_or(UserTokenError::NoSecret)?;
+        // With the key of its maker, it also ends when that key is removed.
+        let token = keys.sign_with(claims.clone(), own.map(|own| own.key))?;
+        Ok((token, claims))
+    }
+
+    /// Checks that the caller has the permissions of a grant, and adds the caller's denials to it.
+    fn restrict(&self, grant: &mut Grant) -> Result<(), UserTokenError> {
+        let Some(rules) = self.rules() else { return Ok(()) };
+        if let Some(lacking) = rules.first_lacking(&Rules::new(grant), Instance::Events) {
+            return Err(UserTokenError::BeyondMaker {
+                maker: self.name().to_owned(),
+                permission: Permission::new(Instance::Events, lacking.clone()),
+            });
+        }
+        rules.add_denials(Instance::Events, grant);
+        Ok(())
+    }
+}
+
+fn is_for_users(permission: &Permission) -> bool {
+    let is_reserved = |pattern: &Pattern| {
+        let first = pattern.levels().next().unwrap_or_default();
+        Topic::is_reserved_level(Instance::Events, first)
+    };
+    *permission == Permission::new(Instance::Events, permission.pattern().clone()) && !is_reserved(permission.pattern())
+}
+
+/// Why a user gets no token.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum UserTokenError {
+    /// The caller may not make tokens.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The time that it is valid is too short or too long.
+    #[error("a user's token can be valid for a second to a day (24h)")]
+    Age,
+    /// A permission is about another instance, or about reserved topics.
+    #[error("`{0}` is not for users; name topics of `events` that do not begin with `$`, such as events:board:*")]
+    Topics(Permission),
+    /// The caller lacks a permission itself.
+    #[error("`{maker}` cannot give the permission `{permission}`, since it does not have all of it; name fewer topics")]
+    BeyondMaker {
+        /// Name of the caller.
+        maker: String,
+        /// The first permission that it lacks.
+        permission: Permission,
+    },
+    /// The name is invalid, or there are too many permissions.
+    #[error(transparent)]
+    Claims(#[from] ClaimsError),
+    /// The token would be too long.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// The node has no keys.
+    #[error("this node has no cluster secret to sign tokens with; set SECRET_KEY_BASE or `secret_file`")]
+    NoSecret,
+}
+
+#[cfg(test)]
+mod tests;
