@@ -40,7 +40,7 @@ impl WebhookReceiver {
         Self::answering(StatusCode::OK).await
     }
 
-    /// Listens on a free port of 127.0.0.1, and answers each request with this status.
+    /// Listens on a free port of 127.0.0.1, and answers each request with this status. With 422, it repeats the body.
     pub async fn answering(status: StatusCode) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -91,13 +91,17 @@ async fn accept(
     let headers =
         headers.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
     let headers = headers.collect();
+    let mut response = Response::new(Full::default());
     if let Ok(body) = body.collect().await {
         let body = body.to_bytes();
+        // As many frameworks do.
+        if status == StatusCode::UNPROCESSABLE_ENTITY {
+            *response.body_mut() = body.clone().into();
+        }
         let body = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
         let mut received = received.lock();
         received.push(Webhook { headers, body });
     }
-    let mut response = Response::new(Full::default());
     *response.status_mut() = status;
     Ok(response)
 }

@@ -92,7 +92,9 @@ impl NodeOptions {
             Method::Get => {
                 let (json, is_complete) = client.get_available(path_and_query).await?;
                 if !is_complete {
-                    print_stderr("the list is incomplete: a node has not answered in time, or there is too much");
+                    print_stderr(
+                        "the list is incomplete: a node has not answered in time, there is too much, or some is denied",
+                    );
                 }
                 json
             }

@@ -43,7 +43,11 @@ pub(crate) async fn lists(client: &Client) -> Lists {
     };
     lists.services = lists.or_unread(Check::Services, if_known(client, services).await);
     lists.subscriptions = lists.or_unread(Check::Subscriptions, subscriptions(client).await);
-    lists.alerts = lists.or_unread(Check::Alerts, client.get("/v1/alerts?state=all").await);
+    let alerts = client.get_available("/v1/alerts?state=all").await;
+    if alerts.as_ref().is_ok_and(|(_, is_complete)| !is_complete) {
+        lists.note_withheld(Check::Alerts);
+    }
+    lists.alerts = lists.or_unread(Check::Alerts, alerts.map(|(alerts, _)| alerts));
     lists
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bellwether::{Node, NodeId};
+use bellwether::{MessageId, Node, NodeId};
 use bellwether_message::Severity;
 use bellwether_problems::{Kind, Problem};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::endpoints::Inner;
 use crate::on_call::{Heartbeat, Unserved};
-use crate::rules::health::{FAILS_FOR_DAYS, Health, IS_GONE, Switch};
+use crate::rules::health::{FAILS_FOR_DAYS, Health, IS_GONE, Switch, without_answer};
 use crate::rules::waiting::{OVERDUE_AFTER, Waiting};
 use crate::rules::{EndpointName, turn};
 use crate::shared::Shared;
@@ -120,7 +120,14 @@ fn failing(shared: &Shared) -> Recorded {
     failing.retain(|name, _| !given_up(shared).contains_key(name));
     failing.extend(recorded(shared, keys::HEALTH, |health: Health, writer| {
         let last = health.failures.first().filter(|_| health.is_reported)?;
-        Some(format!("fails at {writer}: {}", last.reason))
+        // Those who read alerts may not read the messages of a webhook.
+        let is_of_webhook = last.message.parse::<MessageId>().is_ok();
+        let reason = if is_of_webhook {
+            without_answer(&last.reason)
+        } else {
+            &last.reason
+        };
+        Some(format!("fails at {writer}: {reason}"))
     }));
     failing
 }

@@ -17,7 +17,7 @@ use crate::client::{Client, PostError, Transport};
 use crate::reports::change_of_switch;
 use crate::rules::address::Reach;
 use crate::rules::endpoint::Routed;
-use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch};
+use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch, without_answer};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
 use crate::rules::waiting::Waiting;
 use crate::rules::{EndpointName, notice, turn};
@@ -205,7 +205,7 @@ impl Sending {
                 self.disable(IS_GONE);
             }
             Next::Retry(_) | Next::GiveUp => {
-                tracing::debug!(endpoint = %self.name, reason, subject = subject.id, tries = subject.tries, "request to an endpoint failed");
+                tracing::debug!(endpoint = %self.name, reason = without_answer(&reason), subject = subject.id, tries = subject.tries, "request to an endpoint failed");
                 self.on_failure(outcome, &reason, subject);
             }
         }

@@ -72,6 +72,12 @@ impl Lists {
             T::default()
         })
     }
+
+    /// Notes that a list lacks what its reader is denied.
+    pub fn note_withheld(&mut self, check: Check) {
+        self.unread
+            .insert(check, "this client is denied some of them".to_owned());
+    }
 }
 
 impl Facts {

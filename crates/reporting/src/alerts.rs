@@ -19,6 +19,7 @@ use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS, key};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
+use bellwether_mesh::{Life, Mesh};
 #[doc(inline)]
 pub use bellwether_message::views::{NewSilence, Selector, Silence, SilenceChange, SilenceState};
 use bellwether_message::{Epoch, NodeId, Source};
@@ -387,6 +388,17 @@ impl Alerts {
     #[doc(hidden)]
     pub fn unlisted(&self, id_or_key: &str) -> Option<AlertView> {
         self.state().book.lock().unlisted(id_or_key)
+    }
+
+    /// Whether an id or key names an alert `node_failure`, whose resolution makes the mesh forget the node. While a member is
+    /// down, an alert that this node does not know may be one.
+    #[doc(hidden)]
+    pub fn may_be_node_failure(&self, id_or_key: &str) -> bool {
+        let is_down = |mesh: &Mesh| mesh.lives().iter().any(|member| member.life == Life::Down);
+        match self.one(id_or_key).or_else(|| self.unlisted(id_or_key)) {
+            Some(alert) => Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) == Some(Kind::NodeFailure),
+            None => self.node.mesh().is_some_and(is_down),
+        }
     }
 
     /// See [`AlertBook::has_ended`].

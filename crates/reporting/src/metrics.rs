@@ -79,6 +79,11 @@ impl MetricTable {
         self.node.series()
     }
 
+    /// The last value of each metric that programs have published here on the topics that are `wanted`.
+    pub fn gauges(&self, wanted: impl Fn(&str) -> bool) -> Vec<Gauge> {
+        self.node.tables().of_programs.gauges(wanted)
+    }
+
     /// Keeps the time that a run of a check has taken.
     pub fn record_check(&self, name: &str, took: Duration) {
         self.node
@@ -189,7 +194,7 @@ impl MetricsPart {
     }
 
     pub(crate) fn gauges(&self) -> Vec<Gauge> {
-        self.state.0.lock().of_programs.gauges()
+        self.state.0.lock().of_programs.gauges(|_| true)
     }
 
     pub(crate) fn gauges_refused(&self) -> u64 {

@@ -5,6 +5,7 @@ use std::fs;
 use bellwether_tests::deadline::{eventually, patiently};
 use bellwether_tests::environment::sampled_releases;
 use bellwether_tests::{Lab, Process, WebhookReceiver, wait_until_linked};
+use hyper::StatusCode;
 use serde_json::Value;
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -178,5 +179,44 @@ async fn a_release_without_channels_keeps_one_and_passes_it_on_but_does_not_send
         })
         .await;
         assert_eq!(second.ask("endpoints show discord").await["sender"], "second");
+    }
+}
+
+#[tokio::test]
+async fn the_answer_of_a_webhook_is_shown_only_to_those_who_may_read_its_messages() {
+    let (lab, receiver) = (
+        Lab::default(),
+        WebhookReceiver::answering(StatusCode::UNPROCESSABLE_ENTITY).await,
+    );
+    let (url, secrets) = (receiver.url("/in"), lab.write("secrets", SECRET));
+    let configure = |rights: &str| {
+        let config = format!(
+            "access.anonymous = ['look', 'publish events:*', {rights}]\n[[endpoints]]\nname = 'pay'\nkind = 'webhook'\n\
+             url = '{url}'\nsecret_file = {secrets:?}\npatterns = ['events/salaries:*']\nbody = 'payload'"
+        );
+        lab.write("bellwether.toml", &config)
+    };
+    let node = lab.node("a").config(&configure("'subscribe events:*'")).start().await;
+    let mut client = node.client().await;
+    client.publish("events", "salaries:bob", "91000 a year").await;
+    eventually("the failure", async || {
+        client.get("/v1/endpoints/pay").await.body.contains("a year")
+    })
+    .await;
+    for (rights, is_shown) in [
+        ("'subscribe alerts:*'", false),
+        ("'subscribe events:salaries:*', 'administer_endpoints'", true),
+        ("'subscribe events:orders:*', 'administer_endpoints'", false),
+    ] {
+        configure(rights);
+        node.send_sighup();
+        for path in ["/v1/endpoints", "/v1/endpoints/pay"] {
+            eventually(rights, async || {
+                let body = client.get(path).await.body;
+                body.contains("status 422") && body.contains("a year") == is_shown
+            })
+            .await;
+        }
+        assert!(is_shown || !client.get("/v1/problems").await.body.contains("a year"));
     }
 }

@@ -6,15 +6,18 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bellwether::alerts::{Paging, Verdict};
 use bellwether::catalogue::Reason as Violation;
+use bellwether::catalogue::alert::severity_topics;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_message::Severity;
 use bellwether_message::views::Selector;
 use bellwether_outside::Notification;
+use bellwether_problems::{Check, Kind};
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -22,15 +25,18 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::http::body::{parse_json, read_within};
 use crate::http::request::{Call, InPath, path_parameters};
-use crate::http::response::json;
-use crate::monitoring::services::{hide_output, items};
+use crate::http::response::{INCOMPLETE, json};
+use crate::monitoring::services::{hide_output, items, may_receive_alert};
 use crate::routes::list_routes;
 
 /// The topic of acknowledgements.
 pub(crate) const ACKNOWLEDGEMENTS: &str = "acknowledgements";
+const NOT_RESOLVED: &str =
+    "it is only acknowledged: a resolution makes the mesh forget the node, and so needs the permission `administer`";
 
 list_routes! {
     /// The alerts of the mesh, most severe first
+    /// If the client is denied some that are not cleared, the answer has the header `Bellwether-Incomplete`.
     /// ?state 'open'|'acknowledged'|'cleared'|'all' - default: open
     /// ?hosts text (web-7) - only the alerts about these hosts, separated by commas
     /// 200 Alert[] - the alerts in this state; `silenced` has the id of a silence for each silenced node
@@ -53,7 +59,7 @@ list_routes! {
     /// body exactly {by?: text (ops), note? resolution?: text|null}
     /// 200 Alert - the acknowledged alert; after a resolution, `hint` says whether it can open again
     /// 202 {alert_id acknowledged_by: text, ack_note resolution: text|null, known: boolean} - published; this node does
-    ///   not know the alert yet
+    ///   not know the alert yet, or the client may not read it
     POST "/v1/alerts/{alert_id}/acknowledge" acknowledge = acknowledge, needs OfPath, errors BadQuery UnknownType Stopping;
 }
 
@@ -116,15 +122,22 @@ pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Resu
                 .any(|node| paging.verdict(alert, node, &wanted) != Verdict::NotRouted)
         });
     }
-    let rows = rows(&alerts, views, client.caller()).into_iter();
-    Ok(json(&Vec::from_iter(rows.map(|row| row.with_notifications(&api)))))
+    let (seen, hidden): (Vec<_>, Vec<_>) = views.into_iter().partition(|alert| may_see(&client, alert));
+    let rows = rows(&alerts, seen, client.caller()).into_iter();
+    let mut response = json(&Vec::from_iter(rows.map(|row| row.with_notifications(&api))));
+    if hidden.iter().any(|alert| alert.state != AlertState::Cleared) {
+        response
+            .headers_mut()
+            .insert(INCOMPLETE, HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 /// Returns one alert by its id, or by the id of a repetition.
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
     let alert_id = path_parameters(path)?;
-    match api.node.alerts().one(&alert_id) {
+    match api.node.alerts().one(&alert_id).filter(|alert| may_see(&client, alert)) {
         Some(alert) => Ok(json(
             &AlertRow::new(alert, &api.node.alerts().paging(), client.caller()).with_notifications(&api),
         )),
@@ -151,25 +164,58 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     }
     let body = read_within(body, api.max_payload_bytes(Instance::Alerts)).await?;
     client.spend(body.len())?;
-    let ack = Acknowledgement::parse(parse_json(&body)?, client.token_name())?;
+    let mut ack = Acknowledgement::parse(parse_json(&body)?, client.token_name())?;
     let alerts = api.node.alerts();
+    let would_forget = |_: &mut String| !client.has_administer_permission() && alerts.may_be_node_failure(&alert_id);
+    let refused = ack.resolution.take_if(would_forget);
+    let hint = refused.is_some().then(|| NOT_RESOLVED.to_owned());
+    ack.note = ack.note.or(refused);
     alerts.acknowledge(&alert_id, &ack.by, ack.note.as_deref(), ack.resolution.as_deref())?;
     api.node.all_stored(Instance::Alerts).await?;
     let resolved = || alerts.unlisted(&alert_id).filter(|alert| alert.resolution.is_some());
-    Ok(match alerts.one(&alert_id).or_else(resolved) {
+    let may_read = |alert: &AlertView| {
+        let topic = format!("system_alerts:{}", alert.severity);
+        (client.has_look_permission() || client.may_receive(Instance::Alerts, &topic)) && may_see(&client, alert)
+    };
+    let alert = alerts.one(&alert_id).or_else(resolved);
+    let is_known = alert.is_some();
+    Ok(match alert.filter(may_read) {
         Some(alert) => json(&Acknowledged {
-            hint: alert.resolution.as_ref().and_then(|_| alert.after_resolution()),
+            hint: hint.or_else(|| alert.resolution.as_ref().and_then(|_| alert.after_resolution())),
             alert: AlertRow::new(alert, &alerts.paging(), client.caller()).with_notifications(&api),
         }),
         None => {
             let mut response = json(&json!({
                 "alert_id": alert_id, "acknowledged_by": ack.by, "ack_note": ack.note, "resolution": ack.resolution,
-                "known": false,
+                "known": is_known,
             }));
             *response.status_mut() = StatusCode::ACCEPTED;
             response
         }
     })
+}
+
+/// Whether the denials of a client leave it an alert. An alert does not keep its topic. Only that of a node's own alert is
+/// known, so any denial on `alerts` hides the alerts of programs.
+pub(crate) fn may_see(caller: &Caller, alert: &AlertView) -> bool {
+    let is_denied = |topic: &str| caller.is_denied(Instance::Alerts, topic);
+    match Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) {
+        // It names the service, with its hosts and details.
+        Some(kind) if kind.row().check == Check::Services && caller.has_denials(Instance::Health) => {
+            may_receive_alert(caller, kind, alert)
+        }
+        _ if !caller.has_denials(Instance::Alerts) => true,
+        None => false,
+        Some(kind) => {
+            let mut topics = Severity::ALL.into_iter().zip(severity_topics());
+            !is_denied(kind.name()) && !topics.any(|(severity, topic)| severity == alert.severity && is_denied(&topic))
+        }
+    }
+}
+
+/// Whether some alerts may be hidden from a client. Then it does not get their titles as the problems of members either.
+pub(crate) fn may_hide_some(caller: &Caller) -> bool {
+    caller.has_denials(Instance::Alerts) || caller.has_denials(Instance::Health)
 }
 
 /// An alert as clients get it. [`AlertView`] itself cannot get further fields.

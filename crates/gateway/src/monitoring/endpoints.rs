@@ -6,11 +6,13 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use bellwether::catalogue::Reason as Violation;
-use bellwether::{Instance, Timestamp};
+use bellwether::{Instance, MessageId, Pattern, Timestamp};
+use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal, pattern_warning, without_byte_order_mark};
 use bellwether_delivery::{Selecting, may_define};
+use bellwether_message::dead_letter::DEAD_LETTERS;
 use bellwether_outside::rules::EndpointName;
-use bellwether_outside::rules::health::Switch;
+use bellwether_outside::rules::health::{Switch, without_answer};
 use bellwether_outside::rules::received::{ReceiveError, ReceivedAlert};
 use bellwether_outside::{ChangeError, EndpointView, Endpoints};
 use bellwether_text::quantity::Unit;
@@ -23,6 +25,7 @@ use crate::http::body::{parse_optional, read_json, read_within, with_tree};
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameters};
 use crate::http::response::json;
+use crate::monitoring::alerts::may_hide_some;
 use crate::routes::list_routes;
 
 /// Maximum size of a definition: 64 patterns of 240 bytes, a URL and some secrets.
@@ -137,17 +140,47 @@ struct SendAgain {
 
 pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_look()?;
-    // The dashboard also asks nodes that are part of another program.
-    match &api.endpoints {
-        Some(endpoints) => Ok(json(&endpoints.list().await)),
-        None => Ok(json(&[(); 0])),
+    Ok(json(&all(&api, &client).await))
+}
+
+/// The endpoints as a client may see them. The dashboard also asks nodes that are part of another program, and have none.
+pub(crate) async fn all(api: &Api, caller: &Caller) -> Vec<EndpointView> {
+    let Some(endpoints) = &api.endpoints else {
+        return Vec::new();
+    };
+    Vec::from_iter(endpoints.list().await.into_iter().map(|view| shown(api, caller, view)))
+}
+
+/// Removes the endpoint's answers from its failures, unless the client may read the messages that these can repeat.
+fn shown(api: &Api, caller: &Caller, mut view: EndpointView) -> EndpointView {
+    let may_read = |instance: Instance| {
+        let may_forward = |pattern: &Pattern| {
+            pattern.levels().next() != Some(DEAD_LETTERS) && caller.has_forward_permission(instance, pattern)
+        };
+        // The patterns may have changed since the failure, so they count only for those who look after endpoints.
+        let group = view.name.group(instance).and_then(|group| api.node.group(&group));
+        let group = group.filter(|_| caller.has_endpoints_permission());
+        Pattern::new("*").is_ok_and(|all| may_forward(&all))
+            || group.is_some_and(|group| group.patterns.iter().all(may_forward))
+    };
+    for failure in &mut view.failures {
+        // An on-call service gets alerts, which have ids of another form.
+        let id = failure.message.parse::<MessageId>();
+        if id.map_or_else(|_| may_hide_some(caller), |id| !may_read(id.instance)) {
+            let status = without_answer(&failure.reason).to_owned();
+            if view.reason.as_ref() == Some(&failure.reason) {
+                view.reason = Some(status.clone());
+            }
+            failure.reason = status;
+        }
     }
+    view
 }
 
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
     let name = name(path)?;
-    show(endpoints(&api)?, &name).await
+    show(&api, &client, &name).await
 }
 
 /// Defines an endpoint, or changes the given fields of one.
@@ -168,7 +201,7 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     )?;
     endpoints.set(&name, fields, client.name()).await.map_err(refusal)?;
     Ok(json(&Defined {
-        endpoint: endpoints.get(&name).await.map_err(refusal)?,
+        endpoint: shown(&api, &client, endpoints.get(&name).await.map_err(refusal)?),
         warning: pattern_warning(defined.patterns.iter().map(|selection| &selection.pattern)),
     }))
 }
@@ -222,7 +255,7 @@ pub(crate) async fn send_again(Call { api, client, .. }: Call, path: InPath, bod
     let endpoints = endpoints(&api)?;
     let by = client.name();
     endpoints.send_again(&name, from, by).await.map_err(refusal)?;
-    show(endpoints, &name).await
+    show(&api, &client, &name).await
 }
 
 pub(crate) async fn receive_alerts(Call { api, client, .. }: Call, body: Body) -> Result<Response, Refusal> {
@@ -251,11 +284,12 @@ pub(crate) async fn receive_alerts(Call { api, client, .. }: Call, body: Body) -
 async fn switch(api: &Api, client: &Client, path: InPath, switch: Switch) -> Result<Response, Refusal> {
     let (name, endpoints) = (name(path)?, endpoints(api)?);
     endpoints.switch(&name, switch, client.name()).await.map_err(refusal)?;
-    show(endpoints, &name).await
+    show(api, client, &name).await
 }
 
-async fn show(endpoints: &Endpoints, name: &EndpointName) -> Result<Response, Refusal> {
-    Ok(json(&endpoints.get(name).await.map_err(refusal)?))
+async fn show(api: &Api, caller: &Caller, name: &EndpointName) -> Result<Response, Refusal> {
+    let view = endpoints(api)?.get(name).await.map_err(refusal)?;
+    Ok(json(&shown(api, caller, view)))
 }
 
 fn name(path: InPath) -> Result<EndpointName, Refusal> {

@@ -4,15 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::Response;
-use bellwether::catalogue::alert::severity_topics;
 use bellwether::services::ServiceHost;
-use bellwether::{AlertState, AlertView, Instance, Node};
+use bellwether::{AlertState, Node};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
-use bellwether_message::Severity;
 use bellwether_message::views::report::NodeReport;
 use bellwether_message::views::roster::Lives;
-use bellwether_problems::{Check, Facts, Kind, Lists, Roster, judge};
+use bellwether_problems::{Check, Facts, Lists, Roster, judge};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -20,13 +18,12 @@ use crate::api::Api;
 use crate::durable::{processes, streams};
 use crate::http::request::Call;
 use crate::http::response::large_json;
-use crate::monitoring::{alerts, services};
+use crate::monitoring::{alerts, endpoints, services};
 use crate::operating::{mesh_view, views};
 use crate::routes::list_routes;
 
 /// Age up to which snapshots are used that an earlier request has received.
 const MAX_AGE: Duration = Duration::from_secs(2);
-const WITHHELD: &str = "this client is denied some of them";
 
 list_routes! {
     /// What is wrong in the mesh
@@ -81,10 +78,8 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
         is_seen
     };
     let services = async {
-        if let Some(endpoints) = &api.endpoints {
-            let listed = as_read(endpoints.list().await);
-            lists.endpoints = lists.or_unread(Check::Endpoints, listed);
-        }
+        let listed = as_read(endpoints::all(api, caller).await);
+        lists.endpoints = lists.or_unread(Check::Endpoints, listed);
         node.services()
             .list_where(&[], !lists.may_have_unrouted(), select)
             .await
@@ -114,30 +109,17 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
         .all()
         .into_iter()
         .filter(|alert| alert.state != AlertState::Cleared);
-    let (seen, hidden): (Vec<_>, Vec<_>) = ongoing.partition(|alert| may_see(caller, alert));
+    let (seen, hidden): (Vec<_>, Vec<_>) = ongoing.partition(|alert| alerts::may_see(caller, alert));
     lists.alerts = lists.or_unread(Check::Alerts, as_read(alerts::rows(&node.alerts(), seen, caller)));
     for (check, is_partial) in [
         (Check::Alerts, !hidden.is_empty()),
         (Check::Services, hides_services.into_inner()),
     ] {
-        lists.unread.extend(is_partial.then(|| (check, WITHHELD.to_owned())));
-    }
-    lists
-}
-
-/// An alert does not keep its topic. Only that of a node's own alert is known, so any denial hides the alerts of programs.
-fn may_see(caller: &Caller, alert: &AlertView) -> bool {
-    let is_denied = |topic: &str| caller.is_denied(Instance::Alerts, topic);
-    match Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) {
-        // It names the service, with its hosts and details.
-        Some(kind) if kind.row().check == Check::Services && caller.has_denials(Instance::Health) => false,
-        _ if !caller.has_denials(Instance::Alerts) => true,
-        None => false,
-        Some(kind) => {
-            let mut topics = Severity::ALL.into_iter().zip(severity_topics());
-            !is_denied(kind.name()) && !topics.any(|(severity, topic)| severity == alert.severity && is_denied(&topic))
+        if is_partial {
+            lists.note_withheld(check);
         }
     }
+    lists
 }
 
 /// The answer of a route, as its clients read it.

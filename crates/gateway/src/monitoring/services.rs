@@ -98,10 +98,7 @@ pub(crate) fn hide_output(caller: &Caller, alert: &mut AlertView) {
     let Some(kind) = kind.filter(|kind| kind.has_parts()) else {
         return;
     };
-    let topics = [kind.name(), &format!("system_alerts:{}", alert.severity)];
-    let may_receive_alert = topics.iter().any(|topic| caller.may_receive(Instance::Alerts, topic))
-        && !topics.iter().any(|topic| caller.is_denied(Instance::Alerts, topic));
-    if !may_receive_alert && !caller.may_receive(Instance::Health, RESULTS) {
+    if !may_receive_alert(caller, kind, alert) && !caller.may_receive(Instance::Health, RESULTS) {
         for context in alert
             .nodes
             .iter_mut()
@@ -111,6 +108,13 @@ pub(crate) fn hide_output(caller: &Caller, alert: &mut AlertView) {
             context.remove("output");
         }
     }
+}
+
+/// Whether a subscription of the client would get an alert that a node has raised.
+pub(crate) fn may_receive_alert(caller: &Caller, kind: Kind, alert: &AlertView) -> bool {
+    let topics = [kind.name(), &format!("system_alerts:{}", alert.severity)];
+    topics.iter().any(|topic| caller.may_receive(Instance::Alerts, topic))
+        && !topics.iter().any(|topic| caller.is_denied(Instance::Alerts, topic))
 }
 
 /// Whether a client may know of a service. Its details are only for clients that may receive its messages.

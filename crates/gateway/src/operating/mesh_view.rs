@@ -25,6 +25,7 @@ use crate::http::request::{Call, accepts_sse};
 use crate::http::response::json;
 use crate::http::stream::{self, Items, Output};
 use crate::http::stream_format::StreamFormat;
+use crate::monitoring::alerts::may_hide_some;
 use crate::routes::list_routes;
 
 /// Maximum wait for the nodes' snapshots, which come once a second. Nodes without one by then are listed as missing.
@@ -96,10 +97,15 @@ pub(crate) async fn mesh(
     }
     if !is_stream {
         let max_age = Duration::from_secs(query.max_age.unwrap_or_default());
-        return Ok(json(&latest(&api.node, &api.kept_snapshots, max_age).await?));
+        let mut view = latest(&api.node, &api.kept_snapshots, max_age).await?;
+        if may_hide_some(&client) {
+            view.snapshots = Vec::from_iter(view.snapshots.iter().filter_map(|it| without_alerts(it.get())));
+        }
+        return Ok(json(&view));
     }
     let snapshots = SnapshotStream {
         subscription: subscribe(&api.node)?,
+        caller: client.caller().clone(),
         _permit: permit,
     };
     Ok(stream::respond(snapshots, StreamFormat::Sse, &client))
@@ -216,10 +222,18 @@ fn snapshot(envelope: &Envelope) -> Option<&str> {
     (node == envelope.source().node.as_str() && !text.contains(['\n', '\r'])).then_some(text)
 }
 
+/// A snapshot with an empty list of `problems`, which are the titles of alerts.
+fn without_alerts(snapshot: &str) -> Option<Box<RawValue>> {
+    let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_str(snapshot).ok()?;
+    fields.insert("problems", serde_json::from_str("[]").ok()?);
+    serde_json::value::to_raw_value(&fields).ok()
+}
+
 /// The snapshots of all nodes as they arrive. If the client reads too slowly, the bounded buffer of the subscription
 /// drops the oldest.
 struct SnapshotStream {
     subscription: Subscription,
+    caller: Caller,
     _permit: Permit,
 }
 
@@ -231,7 +245,13 @@ impl Items for SnapshotStream {
             match Pin::new(&mut self.subscription).poll_next(context) {
                 Poll::Ready(Some(Delivery::Message(envelope))) => {
                     out.turn.count(envelope.payload().len());
-                    if let Some(text) = snapshot(&envelope) {
+                    let shortened;
+                    let mut shown = snapshot(&envelope);
+                    if may_hide_some(&self.caller) {
+                        shortened = shown.and_then(without_alerts);
+                        shown = shortened.as_deref().map(RawValue::get);
+                    }
+                    if let Some(text) = shown {
                         let write = |chunk: &mut Vec<u8>| chunk.extend_from_slice(text.as_bytes());
                         out.format.event("snapshot", None, &mut out.chunk, write);
                     }

@@ -113,7 +113,7 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
     if let Some(counts) = node.span_counts() {
         out.singles(&SPANS, &counts);
     }
-    reports::write_reports(node, &mut out);
+    reports::write_reports(node, client.caller(), &mut out);
     reports::write_services(node, client.caller(), &mut out);
     series::write_series(node, client.caller(), &mut out);
     let groups = node.group_figures().into_iter();

@@ -14,6 +14,7 @@ use crate::api::Api;
 use crate::http::client::Client;
 use crate::http::request::{Call, parse_instance, parse_topic};
 use crate::http::response::json;
+use crate::monitoring::alerts::may_hide_some;
 use crate::routes::list_routes;
 
 list_routes! {
@@ -80,7 +81,11 @@ list_routes! {
 
 pub(crate) async fn members(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
     client.may_look()?;
-    Ok(json(&member_rows(&api.node)))
+    let mut rows = member_rows(&api.node);
+    if may_hide_some(&client) {
+        rows.iter_mut().for_each(|row| row.problems.clear());
+    }
+    Ok(json(&rows))
 }
 
 pub(crate) fn member_rows(node: &Node) -> Vec<ListedMember<Member>> {

@@ -63,5 +63,22 @@ async fn what_is_denied_is_neither_shown_nor_well() {
             problems(&answer).iter().map(|problem| &problem["key"]).eq(keys)
         })
         .await;
+        let mut client = server.client_with(&may).await;
+        let is_seen = keys.contains(&"payout");
+        assert_eq!(client.get("/v1/alerts/payout").await.status == 200, is_seen, "{denied}");
+        let listed = client.begin("GET", "/v1/alerts", &[], "").await;
+        assert_eq!(
+            listed.headers().contains_key("bellwether-incomplete"),
+            !is_seen,
+            "{denied}"
+        );
+        for (path, is_shown) in [
+            ("/v1/alerts", is_seen),
+            ("/v1/members", denied == "events:*"),
+            ("/v1/mesh", denied == "events:*"),
+        ] {
+            let answer = server.client_with(&may).await.get(path).await;
+            assert_eq!(answer.body.contains(r#""late""#), is_shown, "{denied}: {answer:?}");
+        }
     }
 }

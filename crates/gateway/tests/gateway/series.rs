@@ -75,6 +75,11 @@ async fn a_client_sees_a_series_only_with_the_right_to_its_topic() {
         deny_subscribe: permissions(&["metrics:pay"]),
         ..looking()
     };
+    let metrics = server.client_with(&without_pay).await.get("/metrics").await.body;
+    assert!(
+        metrics.contains(r#"bellwether_performance_metric{metric="depth""#) && !metrics.contains("debt"),
+        "{metrics}"
+    );
     for (may, expected) in [
         (grant(&["metrics:*"], &[]), "312"),
         (grant(&["metrics:pay"], &[]), "3"),

@@ -65,7 +65,8 @@ async fn the_output_in_an_alert_needs_the_right_to_receive_that_alert_or_the_rep
     eventually("the alert", async || server.node.alerts().is_raised(KEY)).await;
     for (allowed, denied, is_shown) in [
         ("events:*", "events:x", false),
-        ("health:component_health", "alerts:*", true),
+        ("health:component_health", "events:x", true),
+        ("health:component_health", "alerts:*", false),
         ("alerts:service_health_failure", "health:*", true),
         ("alerts:system_alerts:error", "health:*", true),
         ("alerts:*", "alerts:system_alerts:error", false),
@@ -84,7 +85,7 @@ async fn the_output_in_an_alert_needs_the_right_to_receive_that_alert_or_the_rep
         ] {
             let body = client.call(&call.replace("KEY", KEY)).await.body;
             assert!(
-                body.contains("db fails") && body.contains("hush") == is_shown,
+                body.contains("db fails") != denied.starts_with("alerts") && body.contains("hush") == is_shown,
                 "{allowed}, {call}: {body}"
             );
         }

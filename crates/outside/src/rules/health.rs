@@ -80,6 +80,12 @@ pub struct Failure {
     pub tries: u32,
 }
 
+/// The reason of a failure without the text of the endpoint's answer, which may repeat the message.
+pub fn without_answer(reason: &str) -> &str {
+    let status = reason.get(.."status 400".len());
+    status.filter(|status| status.starts_with("status ")).unwrap_or(reason)
+}
+
 impl Failure {
     /// A failure with a reason of limited length.
     pub fn new(at: Timestamp, reason: &str, message: impl ToString, tries: u32) -> Self {

@@ -43,11 +43,11 @@ const GAUGES: [(GaugeKind, &str, &str, &[&str]); 4] = [
     ),
 ];
 
-pub(super) fn write_reports(node: &Node, out: &mut Exposition) {
+pub(super) fn write_reports(node: &Node, caller: &Caller, out: &mut Exposition) {
     write_alerts(node, out);
     write_subscriptions(node, out);
     write_breakers(node, out);
-    write_gauges(&node.gauges(), out);
+    write_gauges(&node.metric_table().gauges(|topic| super::may_see(caller, topic)), out);
     let help = "Metrics not kept because the maximum number of series was reached.";
     out.single("bellwether_gauges_refused_total", help, node.gauges_refused());
 }

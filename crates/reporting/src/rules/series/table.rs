@@ -239,9 +239,9 @@ impl SeriesTable {
         live.map(|(row, entry)| entry.sample(&row.labels, row.lasting.as_deref(), false))
     }
 
-    /// The last value of each metric, whatever its labels.
-    pub(crate) fn gauges(&self) -> Vec<Gauge> {
-        let mut rows = Vec::from_iter(self.rows.values());
+    /// The last value of each metric on the topics that are `wanted`, whatever its labels.
+    pub(crate) fn gauges(&self, wanted: impl Fn(&str) -> bool) -> Vec<Gauge> {
+        let mut rows = Vec::from_iter(self.rows.values().filter(|row| wanted(&row.id.topic)));
         rows.sort_unstable_by_key(|row| row.last_report);
         let mut last = BTreeMap::new();
         for Row { kind, id, value, .. } in rows {

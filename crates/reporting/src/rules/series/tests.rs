@@ -76,7 +76,10 @@ fn a_gauge_has_the_last_value_of_any_labels_and_a_summary_all_values_of_one_seri
     for (queue, value) in [("mail", 9.0), ("sms", 5.0), ("mail", 1.0)] {
         record(&mut table, "depth", value, json!({"queue": queue}), 0);
     }
-    assert_eq!(Vec::from_iter(table.gauges().iter().map(|gauge| gauge.value)), [1.0]);
+    assert_eq!(
+        Vec::from_iter(table.gauges(|_| true).iter().map(|gauge| gauge.value)),
+        [1.0]
+    );
     let of_mail = |table: &SeriesTable| table.series(Duration::ZERO).find(|(it, _)| it.value == 1.0).unwrap().1;
     assert_eq!(
         of_mail(&table).map(|it| (it.min, it.mean, it.max, it.count)),
