@@ -6,11 +6,12 @@ use crate::table::rows;
 
 /// The page with the table.
 pub const PAGE: &str = include_str!("../../crates/manual/reference/rights.md");
-const RIGHTS: [&str; 7] = [
+const RIGHTS: [&str; 8] = [
     "publish",
     "receive",
     "request",
     "silence",
+    "tokens",
     "look",
     "administer",
     "administer_endpoints",
@@ -88,6 +89,7 @@ fn grant(has: impl Fn(&str) -> bool) -> Grant {
         allow_publish: topics(&[
             (has("publish"), all),
             (has("silence"), &["alerts:$silences"]),
+            (has("tokens"), &["events:$tokens"]),
             (has("request"), &[REQUESTS]),
         ]),
         deny_publish: topics(&[(!has("request"), &[REQUESTS])]),

@@ -11,6 +11,7 @@ use bellwether_access::{Caller, Permit, Session};
 
 use crate::group_access::{check_access, check_has_own_settings, refuse_part, unknown_group};
 use crate::refusal::{Reason, Refusal};
+use crate::users::refuse_user;
 
 /// Maximum number of jobs that a worker of a client holds without an answer. Other workers get further jobs.
 pub const MAX_CAPACITY: u32 = 1_000;
@@ -38,6 +39,7 @@ impl ClientWorker {
         name: &GroupName,
         topics: &BTreeMap<Instance, Vec<Pattern>>,
     ) -> Result<Self, Refusal> {
+        refuse_user(session.caller(), "work")?;
         let known = node.group(name);
         let is_new = known.is_none();
         let settings = match known {

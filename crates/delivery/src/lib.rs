@@ -24,6 +24,7 @@ mod shared_output;
 mod threads;
 mod transport;
 mod turn;
+mod users;
 mod web_socket;
 
 mod appending;
@@ -75,7 +76,8 @@ pub use self::own_messages::OwnMessages;
 pub use self::pending_publishes::{Outcome, PendingPublishes};
 pub use self::place::{Charge, Room, UnfinishedInput, read_ahead};
 pub use self::publication::{
-    Publication, check_destination, check_json_depth, check_not_of_process, max_payload_bytes, without_byte_order_mark,
+    Publication, check_destination, check_json_depth, check_not_of_process, check_resolution, max_payload_bytes,
+    without_byte_order_mark,
 };
 pub use self::publish_options::{OptionText, PublishOptions};
 pub use self::publish_receipt::PublishReceipt;
@@ -87,4 +89,5 @@ pub use self::shared_output::{SHARED_FROM_BYTES, share};
 pub use self::threads::{MovingStream, serve_on_threads};
 pub use self::transport::Transport;
 pub use self::turn::Turn;
+pub use self::users::refuse_user;
 pub use self::web_socket::{Message, ReadError, WebSocket, close_code};

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
+use bellwether::catalogue::alert;
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
@@ -11,12 +12,13 @@ use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched, Wakeups};
 use bellwether::streams::APPENDED_AS;
 use bellwether::{Confirm, ContentType, Draft, Instance, MessageId, Node, Timestamp, Topic};
-use bellwether_access::Session;
+use bellwether_access::{Caller, Session};
 use serde_json::value::RawValue;
 
 use crate::assurance::Assurance;
 use crate::publish_receipt::{Confirmations, PublishReceipt};
 use crate::refusal::{Reason, Refusal};
+use crate::users::{keep_apart, refuse_user, stamp};
 
 /// Maximum depth of lists and objects in a JSON payload. Common parsers read 128 levels, of which the JSON around a
 /// payload needs some.
@@ -123,6 +125,12 @@ impl Publication {
     }
 
     fn check(&mut self, node: &Node, session: &Session) -> Result<(), Refusal> {
+        if self.assurance.due.is_some() {
+            refuse_user(session.caller(), "delay messages")?;
+        }
+        if let Some(key) = &mut self.assurance.request_key {
+            keep_apart(session.caller(), key);
+        }
         self.add_headers()
             .map_err(|err| Refusal::new(Reason::BadField, err.to_string()))?;
         check_message(self.instance, &mut self.draft, node, session)?;
@@ -272,7 +280,8 @@ impl Publication {
 }
 
 /// Checks a message, and that the client may publish it. Removes a byte order mark before JSON and the header
-/// [`APPENDED_AS`], and gives the message a schema version if it names none. The node checks it against its event type.
+/// [`APPENDED_AS`], [stamps](stamp) the message, and gives it a schema version if it names none. The node checks it against
+/// its event type.
 pub(crate) fn check_message(
     instance: Instance,
     draft: &mut Draft,
@@ -286,6 +295,8 @@ pub(crate) fn check_message(
     // With it, streams would take the message for one that they have already.
     draft.headers.remove(APPENDED_AS);
     session.caller().may_publish(instance, draft.topic.as_str())?;
+    stamp(session.caller(), draft)?;
+    check_resolution(node, session.caller(), instance, &draft.payload)?;
     draft.check(node.max_payload_bytes(instance))?;
     node.event_types().name_version(instance, draft);
     if draft.content_type.is_json() {
@@ -389,6 +400,23 @@ pub fn check_not_of_process(node: &Node, instance: Instance, topic: &Topic) -> R
     };
     let words = format!("the topics `processes:{process}:*` belong to the process `{process}`; choose another topic");
     Err(Refusal::new(Reason::ReservedTopic, words))
+}
+
+/// Refuses a message that resolves the failure of a node, unless the client may administer: the mesh would forget that node.
+///
+/// # Errors
+/// [`Reason::Denied`]
+pub fn check_resolution(node: &Node, caller: &Caller, instance: Instance, payload: &[u8]) -> Result<(), Refusal> {
+    if instance != Instance::Alerts || caller.has_administer_permission() {
+        return Ok(());
+    }
+    let ack = alert::fields("alert_acknowledged", payload);
+    let resolved = ack["alert_id"].as_str().filter(|_| !ack["resolution"].is_null());
+    let words = "to resolve `node_failure` makes the mesh forget the node, and so needs the permission `administer`";
+    match resolved.is_some_and(|id| node.alerts().may_be_node_failure(id)) {
+        true => Err(Refusal::new(Reason::Denied, words)),
+        false => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use bellwether_access::Access;
 use bellwether_delivery::{Reason, Refusal, max_payload_bytes};
 use bellwether_outside::Endpoints;
 
-use crate::http::{body, client, guard};
+use crate::http::{body, client, forwarded, guard};
 use crate::monitoring::dashboard;
 use crate::operating::control::Control;
 use crate::operating::mesh_view::KeptSnapshots;
@@ -40,7 +40,10 @@ impl Api {
         hosts: guard::OwnHosts,
         team_host: Option<Arc<str>>,
         origins: guard::OtherOrigins,
+        is_on_loopback: bool,
     ) -> Router {
+        let access = self.access.clone();
+        let mark = move |request| std::future::ready(forwarded::mark(request, &access, is_on_loopback));
         let by = (self.access.clone(), self.node.clone());
         let guard = move |request, next| guard::guard(hosts.clone(), team_host.clone(), origins.clone(), request, next);
         let authenticate = move |request, next| client::authenticate(by.clone(), request, next);
@@ -53,6 +56,7 @@ impl Api {
             .layer(middleware::from_fn(authenticate))
             .merge(crate::messaging::phoenix::router(self.node.clone(), self.access.clone()).route_layer(count))
             .merge(dashboard::router())
+            .layer(middleware::map_request(mark))
             .layer(middleware::from_fn(guard))
             .with_state(self)
     }

@@ -33,6 +33,8 @@ const STOP_WAIT: Duration = Duration::from_secs(2);
 /// Connections of the team listener without a request under way; further clients get only one request. They are counted
 /// apart, so that strangers cannot take the places of local programs.
 const TEAM_IDLE_CONNECTIONS: usize = 512;
+/// Idle connections of a team listener on loopback. A proxy keeps strangers away, and after a restart all its browsers come at once.
+const PROXY_IDLE_CONNECTIONS: usize = 16_384;
 
 /// Bound listeners, not yet accepting clients.
 #[derive(Debug)]
@@ -204,6 +206,11 @@ impl Gateway {
         stop: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ServeError>> {
         Box::pin(async move {
+            let is_on_loopback = self.local_addr().is_some_and(|addr| addr.ip().is_loopback());
+            let team_idle = match self.team.as_ref().is_some_and(TeamListener::is_on_loopback) {
+                true => PROXY_IDLE_CONNECTIONS,
+                false => TEAM_IDLE_CONNECTIONS,
+            };
             let listeners: io::Result<Vec<Listener>> = self.listeners.into_iter().map(BoundListener::listen).collect();
             let listeners = listeners.map_err(ServeError)?;
             let team_host = self.team.as_ref().map(|team| team.host.clone());
@@ -219,7 +226,7 @@ impl Gateway {
             };
             circuit_breaker::answer_nodes(&api.node);
             let router = (
-                TowerToHyperService::new(api.router(self.hosts, team_host, self.origins)),
+                TowerToHyperService::new(api.router(self.hosts, team_host, self.origins, is_on_loopback)),
                 Answers::new(node.clone()),
             );
             let serve_all = |protocol, listeners: Vec<Listener>, max_idle| {
@@ -232,7 +239,7 @@ impl Gateway {
             };
             tokio::join!(
                 serve_all("HTTP", listeners, self.max_idle),
-                serve_all("HTTP at team_url", Vec::from_iter(team), TEAM_IDLE_CONNECTIONS),
+                serve_all("HTTP at team_url", Vec::from_iter(team), team_idle),
                 stop.run_until_cancelled(announce_changes(&node, &access, || ()))
             );
             Ok(())

@@ -20,5 +20,6 @@ pub(crate) mod search;
 pub(crate) mod shared_headers;
 pub(crate) mod socket;
 pub(crate) mod subscribe;
+pub(crate) mod tokens;
 pub(crate) mod trace_context;
 pub(crate) mod typed_publish;

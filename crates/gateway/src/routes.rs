@@ -25,7 +25,7 @@ pub(crate) use self::route::{Need, Route, erased, list_routes};
 use crate::api::Api;
 use crate::durable::{backup, buckets, dead_letters, groups, job_answer, processes, streams, work};
 use crate::http::request::accepts;
-use crate::messaging::{catalogue, event_types, later, presence, publish, socket, subscribe, typed_publish};
+use crate::messaging::{catalogue, event_types, later, presence, publish, socket, subscribe, tokens, typed_publish};
 use crate::monitoring::{
     alerts, broadcast, circuit_breaker, endpoints, integration, otlp, problems, series, services, silences,
     subscription_health, subsystems, team, thresholds,
@@ -62,6 +62,7 @@ fn all() -> Vec<Route> {
         subscribe::routes(),
         presence::routes(),
         socket::routes(),
+        tokens::routes(),
         integration::routes(),
         subscription_health::routes(),
         subsystems::routes(),

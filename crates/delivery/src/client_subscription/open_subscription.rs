@@ -17,6 +17,7 @@ use crate::beginning::Beginning;
 use crate::changes::Changes;
 use crate::client_presence::ClientPresence;
 use crate::refusal::{Reason, Refusal};
+use crate::users::refuse_user;
 
 /// Deliveries taken from one instance before the next one gets its turn.
 const TURN_DELIVERIES: usize = 64;
@@ -55,7 +56,11 @@ impl OpenSubscription {
         from: &Beginning,
         filter: SubscriptionFilter,
     ) -> Result<(Self, Subscribed), Refusal> {
-        if filter.skips_own && patterns.values().flatten().any(|pattern| pattern.queue().is_some()) {
+        let has_queue = patterns.values().flatten().any(|pattern| pattern.queue().is_some());
+        if has_queue || filter.search.is_some() {
+            refuse_user(session.caller(), "search, or join a queue group")?;
+        }
+        if filter.skips_own && has_queue {
             let words =
                 "`echo` cannot be false in a queue group: no other member would get the messages that are left out";
             return Err(Refusal::new(Reason::BadField, words));

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bellwether::Node;
 use bellwether::audit::Change;
 use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credentials, LimitExceeded, Session};
-use bellwether_delivery::{Reason, Refusal, Transport};
+use bellwether_delivery::{Reason, Refusal, Transport, refuse_user};
 
 use crate::http::credentials::take_token;
 
@@ -70,7 +70,16 @@ impl Deref for Client {
 }
 
 /// Paths that reveal nothing and need no authentication. Health probes have no token.
-const OPEN_PATHS: [&str; 3] = ["/", "/healthz", "/readyz"];
+pub(crate) const OPEN_PATHS: [&str; 3] = ["/", "/healthz", "/readyz"];
+/// The only other paths for the users of an application, besides those of Phoenix, each with the paths below it.
+const USER_PATHS: [&str; 6] = [
+    "/v1/subscribe",
+    "/v1/socket",
+    "/v1/presence",
+    "/v1/publish",
+    "/v1/messages",
+    "/v1/me",
+];
 
 /// Middleware that authenticates a request or rejects it. Handlers never see a token in the request's target.
 pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Request, next: Next) -> Response {
@@ -96,6 +105,20 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
     let is_operator = is_from_operator(request.uri(), request.headers());
     let session = token.and_then(|token| {
         let caller = peer.authenticate(&access, token.as_deref())?;
+        if caller.user_name().is_some() {
+            let is_below = |path| {
+                request
+                    .uri()
+                    .path()
+                    .strip_prefix(path)
+                    .is_some_and(|rest: &str| rest.is_empty() || rest.starts_with('/'))
+            };
+            if !USER_PATHS.into_iter().any(is_below) {
+                refuse_user(&caller, "use this path")?;
+            }
+            // A user with too many tabs is no problem of the node.
+            return Ok(caller.open_session()?);
+        }
         let opened = match is_operator {
             true => caller.open_operator_session(),
             false => caller.open_session(),

@@ -19,7 +19,8 @@ pub(crate) fn take_token(request: &mut Request) -> Result<Option<String>, Refusa
     Ok(in_header.or(in_query.filter(|_| may_use_query_token(request))))
 }
 
-fn bearer(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
+/// The token in the header `Authorization`.
+pub(crate) fn bearer(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
     let mut all = headers.get_all(AUTHORIZATION).iter();
     let (Some(value), None) = (all.next(), all.next()) else {
         return match headers.contains_key(AUTHORIZATION) {

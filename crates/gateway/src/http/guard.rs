@@ -199,7 +199,7 @@ fn is_same_origin(origin: &str, host: &str, hosts: &OwnHosts, own_port: u16) -> 
 
 /// Splits `host[:port]`. `None` if the text has another form. Equal hosts give equal text: a name in lower case, or an
 /// IP address without brackets.
-fn split_port(authority: &str) -> Option<(String, Option<u16>)> {
+pub(crate) fn split_port(authority: &str) -> Option<(String, Option<u16>)> {
     if let Some(rest) = authority.strip_prefix('[') {
         let (address, port) = rest.split_once(']')?;
         let address: Ipv6Addr = address.parse().ok()?;

@@ -16,6 +16,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::http::socket_file::SocketFile;
 
+/// Connections of a proxy that wait to be accepted, unless the system allows fewer. Beyond that, the proxy's kernel tries again.
+const PROXY_BACKLOG: i32 = 16_384;
 /// Time for a client to complete the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection without traffic for this long is checked, and again in this interval.
@@ -97,9 +99,17 @@ impl BoundListener {
 }
 
 impl TeamListener {
+    /// Whether only programs on this host reach it, such as a proxy.
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        self.listener.local_addr().is_ok_and(|addr| addr.ip().is_loopback())
+    }
+
     /// Registers the listener with the runtime.
     pub(crate) fn listen(self) -> io::Result<Listener> {
         self.listener.set_nonblocking(true)?;
+        if self.is_on_loopback() {
+            SockRef::from(&self.listener).listen(PROXY_BACKLOG)?;
+        }
         Ok(Listener::Team(TcpListener::from_std(self.listener)?, self.tls))
     }
 }

@@ -75,6 +75,7 @@ pub(crate) enum Need {
     Administer,
     AdministerEndpoints,
     Silence,
+    MakeTokens,
     /// To publish somewhere. The handler checks each topic that the body names.
     Publish,
     /// To publish somewhere on `alerts`.
@@ -91,6 +92,7 @@ impl Need {
             Self::Administer => client.may_administer(),
             Self::AdministerEndpoints => client.may_administer_endpoints(),
             Self::Silence => return client.may_silence(),
+            Self::MakeTokens => client.may_make_tokens(),
             Self::Publish => client.may_publish_some(None),
             Self::PublishAlerts => client.may_publish_some(Some(Instance::Alerts)),
             Self::OfPath | Self::NoRight => Ok(()),

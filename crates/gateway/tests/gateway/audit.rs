@@ -70,6 +70,8 @@ const CHANGES: &str = r#"
 const OF_MESSAGES: &str = "acknowledge answer_jobs append broadcast broadcast_batch delete_bucket_value permit_call publish \
     export_logs publish_body publish_typed receive_alerts report_failure report_subscription_health report_success set_bucket_value \
     run_checks test_endpoint validate";
+/// A token for a user changes nothing, and each user needs one again and again.
+const OF_USERS: &str = "make_token";
 /// The program records a reload, which it also does on a signal. Its own tests check that.
 const OF_THE_PROGRAM: &str = "reload";
 
@@ -256,7 +258,12 @@ async fn no_operation_that_changes_something_lacks_a_record() {
     }
 
     let mut missing = routes_without(&openapi_document(), &auditor.recorded);
-    let is_known = |id: &str| OF_MESSAGES.split(' ').chain([OF_THE_PROGRAM]).any(|known| known == id);
+    let is_known = |id: &str| {
+        OF_MESSAGES
+            .split(' ')
+            .chain([OF_USERS, OF_THE_PROGRAM])
+            .any(|known| known == id)
+    };
     missing.retain(|route| !route.template.starts_with("GET ") && !is_known(&route.id));
     assert!(
         missing.is_empty(),

@@ -50,6 +50,7 @@ mod team;
 mod thresholds;
 mod trace_context;
 mod typed_publish;
+mod users;
 mod views;
 mod work;
 mod work_access;

@@ -53,6 +53,7 @@ const RESTS: &str = r#"
     POST /v1/append/{stream}/{topic}          | ?expect=any x
     POST /v1/alerts/{alert_id}/acknowledge    | ? {"by":"ops"}
     POST /api/v2/alerts                       | ? [{"labels":{"alertname":"Down"}}]
+    POST /v1/tokens                           | ? {"name":"ann"}
     GET /v1/subscribe                         | ?pattern=events/orders:*
     POST /v1/work/{group}/answer              | ? {"op":"done","job":"events/a/1/1#1"}
     GET /v1/groups/{group}/outcome            | ?number=1
@@ -71,7 +72,7 @@ async fn prepared_server() -> TestServer {
     prepared(server(Policy::closed()).await).await
 }
 
-async fn prepared(server: TestServer) -> TestServer {
+pub(crate) async fn prepared(server: TestServer) -> TestServer {
     let mut administrator = server.client_with(&all_rights()).await;
     for request in DEFINITIONS {
         let answer = administrator.call(request).await;
@@ -81,7 +82,7 @@ async fn prepared(server: TestServer) -> TestServer {
 }
 
 /// The method, the path with its query, and the body of a request.
-fn http_request(entry: &Entry) -> (&'static str, String, String) {
+pub(crate) fn http_request(entry: &Entry) -> (&'static str, String, String) {
     let (method, path) = entry.request.split_once(' ').unwrap();
     let path = path.replace("{group}/take?pattern=…", "new/take?pattern=events/new");
     let path = rows(PARAMETERS).fold(path, |path, [name, value]| path.replace(name, value));

@@ -10,7 +10,7 @@ use bellwether::status::NotStored;
 use bellwether::streams::UNCHECKED;
 use bellwether::{Draft, Instance, MessageId, PublishError};
 use bellwether_access::LimitExceeded;
-use bellwether_delivery::{check_json_depth, check_not_of_process};
+use bellwether_delivery::{check_json_depth, check_not_of_process, check_resolution};
 use bellwether_message::BatchBuilder;
 use bellwether_message::copy::is_of_processes;
 
@@ -377,6 +377,8 @@ impl Client {
                 false => self.drafts.permitted_by = self.rights.version,
             }
         }
+        check_resolution(&self.server.node, session.caller(), instance, message.payload)
+            .map_err(|refusal| refused(refusal.words()))?;
         self.drafts.name_version(&self.server.node, instance);
         if self.drafts.is_json() {
             check_json_depth(message.payload).map_err(|refusal| refused(refusal.words()))?;

@@ -68,8 +68,11 @@ async fn a_client_without_a_valid_token_is_refused() {
     let a_minute_ago = Timestamp::from_millis(Timestamp::now().as_millis() - 60_000);
     let expired = token_with(grant(), 2, a_minute_ago, Duration::from_secs(1));
     access.set_revoked(Revoked::parse(&TokenId::new([3; 8]).to_string()).0);
+    let mut of_user = keys().verify(&token(4)).unwrap();
+    (of_user.name, of_user.maker) = ("user:ann".to_owned(), Some("web".to_owned()));
     for credentials in [
         String::new(),
+        format!(r#","auth_token":"{}""#, keys().sign(of_user).unwrap()),
         r#","auth_token":"bwt1_x""#.to_owned(),
         format!(r#","auth_token":"{}""#, token(1).replace('a', "b")),
         format!(r#","auth_token":"{expired}""#),

@@ -14,7 +14,7 @@ const COLUMNS: Columns = Columns("NAME SINCE=blocked_at BY=blocked_by");
 
 #[derive(Debug, Args)]
 pub(super) struct Named {
-    /// Name in the tokens, exactly as `token new --name` got it
+    /// Name in the tokens, exactly as `token new --name` got it; user:NAME for the user of an application
     #[arg(value_parser = principal)]
     name: String,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub(super) fn list(node: &NodeOptions) -> Result<(), Failure> {
 }
 
 fn principal(text: &str) -> Result<String, ClaimsError> {
-    Principal::check_name(text).map(|()| text.to_owned())
+    Principal::check_name_to_block(text).map(|()| text.to_owned())
 }
 
 fn unconfirmed(change: &BlockChange) -> Option<String> {

@@ -1,0 +1,60 @@
+//! What the users of an application may not do, whatever their topics, and the stamp on their messages.
+
+use bellwether::messages::IDEMPOTENCY_KEY;
+use bellwether::{Draft, Instance};
+use bellwether_access::Caller;
+
+use crate::refusal::{Reason, Refusal};
+
+/// Header with the name of the user that has published a message. The listener for NATS takes no header that begins like this.
+const USER: &str = "bellwether-user";
+/// Beginning of the headers by which a message could delete others in a stream.
+const OF_NATS: &str = "nats-";
+
+/// Fails if the client is a user. `action` continues the sentence "A user cannot".
+///
+/// # Errors
+/// [`Reason::Denied`]
+pub fn refuse_user(caller: &Caller, action: &str) -> Result<(), Refusal> {
+    let Some(name) = caller.user_name() else { return Ok(()) };
+    let words = format!("the user `{name}` cannot {action}; a user's token can only publish and subscribe on `events`");
+    Err(Refusal::new(Reason::Denied, words))
+}
+
+/// Names the user in a message of a user, and removes that header from the messages of other clients.
+pub(crate) fn stamp(caller: &Caller, draft: &mut Draft) -> Result<(), Refusal> {
+    draft.headers.remove(USER);
+    let Some(name) = caller.user_name() else { return Ok(()) };
+    let is_of_nats = |header: &str| {
+        header
+            .get(..OF_NATS.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(OF_NATS))
+    };
+    if draft.headers.view().iter().any(|(header, _)| is_of_nats(header)) {
+        refuse_user(caller, "set headers of NATS")?;
+    }
+    // The responder would publish there with its own rights.
+    let is_own = |address: &str| {
+        address
+            .strip_prefix("events/")
+            .is_some_and(|topic| caller.has_topic_permission(Instance::Events, topic))
+    };
+    if draft.reply_to.as_deref().is_some_and(|address| !is_own(address)) {
+        refuse_user(caller, "ask for a reply on a topic to which it may not publish")?;
+    }
+    draft.originating_node = None;
+    let too_long = |err| Refusal::new(Reason::BadField, format!("a header is wrong: {err}"));
+    if let Some(mut key) = draft.headers.view().idempotency_key().map(str::to_owned) {
+        keep_apart(caller, &mut key);
+        draft.headers.replace(IDEMPOTENCY_KEY, &key).map_err(too_long)?;
+    }
+    draft.headers.push(USER, name).map_err(too_long)
+}
+
+/// Puts the name of a user before its idempotency key. Otherwise the user could have a later message of another client dropped
+/// as a repetition.
+pub(crate) fn keep_apart(caller: &Caller, key: &mut String) {
+    if caller.user_name().is_some() {
+        *key = format!("{}/{key}", caller.name());
+    }
+}

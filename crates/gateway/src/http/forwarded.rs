@@ -1,0 +1,64 @@
+//! Recognises requests that a proxy has forwarded. Their senders may be anybody, although they come from this host.
+
+use std::net::IpAddr;
+
+use axum::extract::Request;
+use axum::http::HeaderMap;
+use axum::http::header::HOST;
+use bellwether_access::Access;
+use bellwether_delivery::Transport;
+
+use crate::http::client::OPEN_PATHS;
+use crate::http::guard::split_port;
+
+/// Headers that proxies add, besides those that begin with `x-forwarded-`.
+const HEADERS: [&str; 7] = [
+    "forwarded",
+    "via",
+    "x-real-ip",
+    "x-client-ip",
+    "true-client-ip",
+    "cf-connecting-ip",
+    "x-envoy-external-address",
+];
+
+/// An extension of each request that a proxy has forwarded.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Forwarded;
+
+/// Marks a forwarded request, and notes if it gets all rights. `is_on_loopback` is about the listener of the setting `http`.
+pub(crate) fn mark(mut request: Request, access: &Access, is_on_loopback: bool) -> Request {
+    let peer = request
+        .extensions()
+        .get::<Transport>()
+        .copied()
+        .unwrap_or(Transport::Tcp);
+    if peer != Transport::Team
+        && is_forwarded(
+            request.headers(),
+            is_on_loopback && !matches!(peer, Transport::Unix { .. }),
+        )
+    {
+        request.extensions_mut().insert(Forwarded);
+        if access.is_open() && !OPEN_PATHS.contains(&request.uri().path()) {
+            access.note_forwarded();
+        }
+    }
+    request
+}
+
+/// Looks for a header of a proxy, and for a `Host` by which nobody can have dialed a listener on loopback.
+fn is_forwarded(headers: &HeaderMap, is_on_loopback: bool) -> bool {
+    let mut names = headers.keys().map(|name| name.as_str());
+    let has_header = names.any(|name| name.starts_with("x-forwarded-") || HEADERS.contains(&name));
+    let is_foreign = || {
+        let host = headers.get(HOST).and_then(|host| split_port(host.to_str().ok()?));
+        host.is_some_and(|(host, _)| !is_this_host(&host))
+    };
+    has_header || (is_on_loopback && is_foreign())
+}
+
+fn is_this_host(host: &str) -> bool {
+    let is_local = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
+    host == "localhost" || host.parse().is_ok_and(is_local)
+}

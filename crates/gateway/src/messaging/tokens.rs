@@ -1,0 +1,96 @@
+//! `POST /v1/tokens`: the backend of an application asks for the token of one of its users.
+
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::http::HeaderMap;
+use axum::http::header::CACHE_CONTROL;
+use axum::response::{IntoResponse, Response};
+use bellwether::Timestamp;
+use bellwether::catalogue::Reason as Violation;
+use bellwether_access::{ClaimsError, Permission, TokenId, UserTokenError, UserTokenRequest};
+use bellwether_delivery::{Reason, Refusal, Transport};
+use bellwether_text::{excerpt, quantity};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::http::body::read_json;
+use crate::http::credentials::bearer;
+use crate::http::forwarded::Forwarded;
+use crate::http::request::Call;
+use crate::http::response::json;
+use crate::routes::list_routes;
+
+const BODY_BYTES: usize = 32 * 1024;
+const DEFAULT_AGE: Duration = Duration::from_secs(3_600);
+
+// An invalid field has the status of `UnknownType`.
+list_routes! {
+    /// Make a token for a user of an application
+    /// It can only publish and subscribe on `events`, where the client may. `expires` is at most 24h, and by default 1h.
+    /// body exactly {name: text<64> (ann), allow_publish? allow_subscribe?: text (events:board:*)[], expires?: text (15m)}
+    /// 200 {token name: text, expires_at: time} - `name` is `user:NAME`; the token expires no later than that of the client
+    POST "/v1/tokens" make_token = make, needs MakeTokens, errors BadQuery UnknownType;
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    name: String,
+    #[serde(default)]
+    allow_publish: Vec<Permission>,
+    #[serde(default)]
+    allow_subscribe: Vec<Permission>,
+    expires: Option<String>,
+}
+
+async fn make(
+    Call { api, client, .. }: Call,
+    forwarded: Option<Extension<Forwarded>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let maker = match bearer(&headers) {
+        // A node without access control has not verified it, but the token of a user depends on that of its maker.
+        Ok(Some(token)) if client.token_name().is_none() => Transport::Team.authenticate(&api.access, Some(&token))?,
+        _ => client.caller().clone(),
+    };
+    if forwarded.is_some() && maker.token_name().is_none() {
+        let words =
+            "a request that a proxy has forwarded gets no token without a token of its own; ask the node directly";
+        return Err(Refusal::new(Reason::Denied, words));
+    }
+    let wanted: Wanted = read_json(body, BODY_BYTES).await?;
+    let age = wanted.expires.map_or(Ok(DEFAULT_AGE), |text| {
+        let words = format!(
+            "`expires` is a duration such as \"15m\" or \"2h\", not `{}`",
+            excerpt(&text)
+        );
+        quantity::duration(&text).ok_or_else(|| Refusal::violation(Violation::InvalidFields, &["expires"], words))
+    })?;
+    let request = UserTokenRequest {
+        name: wanted.name,
+        allow_publish: wanted.allow_publish,
+        allow_subscribe: wanted.allow_subscribe,
+        age,
+    };
+    let made = maker.make_user_token(request, TokenId::new(rand::random()), Timestamp::now());
+    let (token, claims) = made.map_err(refusal)?;
+    let expires_at = Timestamp::from_millis(0).after(Duration::from_secs(claims.expires_at));
+    let answer = json(&json!({"token": token, "name": claims.name, "expires_at": expires_at}));
+    Ok(([(CACHE_CONTROL, "no-store")], answer).into_response())
+}
+
+fn refusal(err: UserTokenError) -> Refusal {
+    let fields: &[&str] = match err {
+        UserTokenError::Denied(denied) => return denied.into(),
+        UserTokenError::BeyondMaker { .. } | UserTokenError::NoSecret => {
+            return Refusal::new(Reason::Denied, err.to_string());
+        }
+        UserTokenError::Age => &["expires"],
+        UserTokenError::Claims(ClaimsError::Name { .. }) => &["name"],
+        _ => &["allow_publish", "allow_subscribe"],
+    };
+    Refusal::violation(Violation::InvalidFields, fields, err.to_string())
+}

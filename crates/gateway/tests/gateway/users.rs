@@ -1,0 +1,144 @@
+//! The tokens that a backend makes for its users, and requests that a proxy has forwarded.
+
+use bellwether_access::{Access, Grant, Policy};
+use bellwether_tests::Client;
+use bellwether_tests::json::AssertHas;
+use bellwether_tests::rights::{Protocol, all_rights, entries};
+use serde_json::json;
+
+use crate::access::{grant, keys, named_token, server};
+use crate::rights::{http_request, prepared};
+use crate::server::TestServer;
+use crate::socket_client::Socket;
+
+const ANN: &str = r#"{"name":"ann","allow_publish":["events:*"],"allow_subscribe":["events:*"],"expires":"24h"}"#;
+
+/// The token of the user `ann`, made by the client `web`.
+async fn token_of_ann(server: &TestServer) -> String {
+    let made = server
+        .client_with(&all_rights())
+        .await
+        .post("/v1/tokens", "", ANN)
+        .await
+        .json();
+    assert_eq!(made["name"], "user:ann", "{made}");
+    made["token"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_user_can_only_publish_and_subscribe_with_or_without_access_control() {
+    for policy in [Policy::open(), Policy::closed()] {
+        let server = prepared(server(policy).await).await;
+        let token = token_of_ann(&server).await;
+        let mut served = Vec::new();
+        for entry in entries(Protocol::Http) {
+            let (method, path, body) = http_request(&entry);
+            let mut ann = server.client().await.with_token(&token);
+            if ann.begin(method, &path, &[], body).await.status() != 403 && !path.starts_with("/v1/presence/") {
+                served.push(entry.request);
+            }
+        }
+        let expected = "GET /, GET /healthz, GET /readyz, GET /v1/me, GET /v1/publish, GET /v1/socket, \
+                        POST /v1/publish/{instance}/{topic}, POST /v1/publish, GET /v1/subscribe";
+        assert_eq!(served.join(", "), expected);
+
+        let mut ann = server.client().await.with_token(&token);
+        ann.expect_errors(
+            "GET /v1/subscribe?pattern=events/$queue:q:orders:* | 403 denied | cannot search, or join a queue group
+             GET /v1/subscribe?pattern=events/*&text=salary     | 403 denied | cannot search
+             POST /v1/publish/events/t?delay=1h x               | 403 denied | cannot delay
+             POST /v1/publish/events/t?reply_to=alerts/t x      | 403 denied | cannot ask for a reply",
+        )
+        .await;
+        let rollup = [("bellwether-header-nats-rollup", "all")];
+        let answer = ann.send("POST", "/v1/publish/events/t", &rollup, "x").await;
+        answer.expect_error("403 denied", "headers of NATS");
+        let work = json!({"op": "work", "id": "w", "group": "mail"});
+        let answer = Socket::connect_as(server.addr, &token).await.ask(&work).await;
+        answer.assert_has(json!({"reason": "denied"}));
+    }
+}
+
+#[tokio::test]
+async fn only_the_node_names_the_user_of_a_message_and_a_user_takes_no_key_of_others() {
+    let server = server(Policy::closed()).await;
+    let mut web = server.client_with(&all_rights()).await;
+    let mut received = server.client_with(&all_rights()).await.open("pattern=events/t").await;
+    received.next_json().await;
+    let token = token_of_ann(&server).await;
+    let mut ann = server.client().await.with_token(&token);
+    let headers = [("bellwether-header-Bellwether-User", "bob"), ("idempotency-key", "1")];
+    for (client, user) in [(&mut ann, json!("ann")), (&mut web, json!(null))] {
+        let answer = client.send("POST", "/v1/publish/events/t", &headers, "x").await;
+        let message = received.next_json().await;
+        assert_eq!(
+            (&message["id"], &message["headers"]["bellwether-user"]),
+            (&answer.json()["id"], &user)
+        );
+    }
+    let frame = json!({"op": "publish", "ref": "1", "instance": "events", "topic": "t", "payload": 1,
+        "originating_node": "bank", "headers": {"BELLWETHER-USER": "bob"}});
+    Socket::connect_as(server.addr, &token).await.ask(&frame).await;
+    let message = received.next_json().await;
+    assert_eq!(
+        (&message["headers"], &message["originating_node"]),
+        (&json!({"bellwether-user": "ann"}), &json!("a"))
+    );
+}
+
+#[tokio::test]
+async fn a_user_is_blocked_by_its_own_name_or_that_of_its_maker() {
+    let server = server(Policy::open()).await;
+    let mut ann = server.client().await.with_token(&token_of_ann(&server).await);
+    let mut admin = server.client().await;
+    for (name, status) in [("ann", 200), ("user:ann", 401), ("web", 401)] {
+        assert_eq!(admin.call(&format!("PUT /v1/blocked/{name}")).await.status, 200);
+        assert_eq!(ann.get("/v1/me").await.status, status, "{name}");
+        admin.call(&format!("DELETE /v1/blocked/{name}")).await;
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_request_for_a_token_is_refused_with_the_reason() {
+    let server = server(Policy::closed()).await;
+    let mut backend = server
+        .client_with(&grant(&["events:$tokens", "events:board:*"], &[]))
+        .await;
+    backend
+        .expect_errors(
+            r#"POST /v1/tokens {"name":"a b"}                  | 422 invalid_fields name    | cannot be a name
+            POST /v1/tokens {"name":"a","expires":"25h"}       | 422 invalid_fields expires | a day
+            POST /v1/tokens {"name":"a","expires":"soon"}      | 422 invalid_fields expires | is a duration
+            POST /v1/tokens {"name":"a","allow_publish":["*"]} | 422 invalid_fields allow_publish allow_subscribe | not for users
+            POST /v1/tokens {"name":"a","allow_subscribe":["events:*"]} | 403 denied        | cannot give"#,
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn a_forwarded_request_is_noted_and_gets_no_token_without_one_of_its_own() {
+    let access = Access::new(Policy::open(), Some(keys()));
+    let server = TestServer::with_access(access.clone()).await;
+    let ask = async |host: &str, headers: &[(&str, &str)]| {
+        let stream = tokio::net::TcpStream::connect(server.addr).await.unwrap();
+        let answer = Client::over(stream, host)
+            .await
+            .send("POST", "/v1/tokens", headers, ANN)
+            .await;
+        (answer.status.as_u16(), access.take_forwarded())
+    };
+    assert_eq!(ask("localhost:7480", &[]).await, (200, false));
+    assert_eq!(ask("192.0.2.7", &[]).await, (403, true));
+    for header in ["forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip", "via"] {
+        assert_eq!(ask("127.0.0.1", &[(header, "x")]).await, (403, true), "{header}");
+    }
+    let no_rights = named_token("guest", 1, Grant::default());
+    for (token, status) in [
+        ("any", 401),
+        (&no_rights, 403),
+        (&named_token("web", 2, all_rights()), 200),
+    ] {
+        let bearer = format!("Bearer {token}");
+        assert_eq!(ask("192.0.2.7", &[("authorization", &bearer)]).await.0, status);
+    }
+}
