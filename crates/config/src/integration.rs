@@ -159,6 +159,10 @@ tables! {
 
         /// Messages per second below which a rate is never unusual, 0 to 1000000000.
         volume_floor = 1000 => alerting.volume_floor { range: within(0, 1_000_000_000, "messages"), };
+
+        /// Whether a node without [access] raises a warning when it serves requests that a proxy has forwarded, true or
+        /// false. Turn it off if the proxy lets in only people who may do everything.
+        forwarded_requests = true => alerting.forwarded_requests {};
     }
 
     /// The HTTP proxy through which this node sends to webhooks and on-call services.
@@ -313,6 +317,8 @@ pub struct Alerting {
     /// Messages per second below which a rate is never unusual, 0 to 1,000,000,000. Default 1,000, so that a quiet
     /// instance may become active without an alert.
     pub volume_floor: u64,
+    /// Whether the program raises a warning when it serves forwarded requests without access control. Default true.
+    pub forwarded_requests: bool,
 }
 
 impl Default for Alerting {
@@ -329,6 +335,7 @@ impl Default for Alerting {
                 failed_publications: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_factor: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_floor: 1_000,
+                forwarded_requests: true,
             }
         }
     }

@@ -174,6 +174,10 @@ table! {
     /// A node refuses clients, or takes messages or connections from clients that stall, for lack of room.
     ClientsLimited = "clients_limited": Row::new(Condition, OwnNode, Warning, "node")
         .remedy("the-alert-clients_limited", "find the clients that stall with `bellwether subscribers`, or raise `client_memory_bytes`, or the limits of connections, memory and files");
+    /// A node without access control serves requests that a proxy has forwarded.
+    OpenToProxy = "open_to_proxy": Row::new(Condition, OwnNode, Warning, "node")
+        .doctor(Check::Alerts, Level::Warning, "whoever reaches that proxy can read all messages, and stop the node")
+        .remedy("the-alert-open_to_proxy", "point the proxy at `team_url`, or add `[access]`; if it has a login of its own, set `forwarded_requests = false` in `[alerting]`");
     /// A token that is in use expires soon.
     TokenExpiring = "token_expiring": Row::new(Condition, Client, Warning, "expires_at")
         .prometheus(&["TokenExpires"])

@@ -1,5 +1,6 @@
 //! Scenes in which an operator has set up nodes badly.
 
+use super::clients::Clients;
 use super::driver::{Alert, Shown, check};
 use super::stage::Stage;
 
@@ -44,6 +45,16 @@ pub(super) async fn have_too_few_domains(mut stage: Stage) {
     stage.run("b", "streams create orders events orders").await;
     check(&mut stage, "stream_voters_crowded:one", async |stage| {
         stage.join("c").await
+    })
+    .await;
+}
+
+pub(super) async fn leave_a_node_open_to_a_proxy(mut stage: Stage) {
+    stage.join("w a").await;
+    let _proxy = Clients::of(stage.node("a").http()).repeat_with("X-Forwarded-For: 192.0.2.7", "GET /v1/members");
+    check(&mut stage, "open_to_proxy:a", async |stage| {
+        stage.configure("a", "alerting.forwarded_requests = false");
+        stage.reload("a").await;
     })
     .await;
 }

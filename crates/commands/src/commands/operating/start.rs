@@ -364,6 +364,7 @@ async fn process_requests(
             () = reloader.certificate_replaced() => reloader.renew_certificate().await,
             _ = expiries.tick() => {
                 reloader.check_expiries();
+                reloader.check_forwarded();
                 reloader.end_former_alerts();
             }
         }

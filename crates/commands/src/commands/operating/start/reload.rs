@@ -173,6 +173,24 @@ impl Reloader {
         self.node.check_expiries(certificate, tokens);
     }
 
+    /// Raises or ends the warning about forwarded requests. It outlasts a time without any, since the proxy may still be there.
+    pub(super) fn check_forwarded(&self) {
+        let (access, keeper, host) = (&self.live_settings.access, self.node.keeper(), self.node.id());
+        let problem = |words: String| Problem::new(Kind::OpenToProxy, host, words).context(json!({"node": host}));
+        let has_served = access.take_forwarded();
+        if !access.is_open() || !self.current.integration.alerting.forwarded_requests {
+            keeper.end(problem(format!(
+                "{host} has access control, or its warning is turned off"
+            )));
+        } else if has_served {
+            let open = problem(format!(
+                "{host} has no [access], and gives all rights to requests that a proxy has forwarded. To do: point the proxy at \
+                 `team_url`, or add [access]"
+            ));
+            keeper.hold(open.observed_at(Timestamp::now()));
+        }
+    }
+
     /// Reads the configuration on a blocking thread, since files and name lookups may take time.
     async fn read(&self) -> anyhow::Result<NewConfig> {
         let (settings, current) = (self.settings.clone(), self.current.clone());
