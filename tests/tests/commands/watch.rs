@@ -1,6 +1,7 @@
 //! Follows the page "Watch a fleet". Each host is a folder with a loopback address, and the first line of a block says where it
 //! is typed. The test stands in for apt, systemd and cron; `scripts/check-deploy` checks the package and its units.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use bellwether_tests::deadline::patiently;
@@ -111,13 +112,15 @@ impl Fleet {
         let mesh = |number| format!("{}:{}", self.lab.host(number), self.mesh_port);
         for (number, host) in (1..).zip(HOSTS) {
             let folder = self.lab.folder().join(host).display().to_string();
+            let team = match host {
+                // No page links to an address on loopback. With a name, the node listens on all addresses.
+                "web3" => format!("web3.test:{}", port::free_on(&[Ipv4Addr::UNSPECIFIED.into()])),
+                _ => format!("{}:{}", self.lab.host(number), self.team_port),
+            };
             let file = file
                 .replace("10.0.0.1:7400", &mesh(1))
                 .replace("10.0.0.2:7400", &mesh(2))
-                .replace(
-                    "10.0.0.1:7443",
-                    &format!("{}:{}", self.lab.host(number), self.team_port),
-                )
+                .replace("10.0.0.1:7443", &team)
                 .replace("/etc/", &format!("{folder}/etc/"))
                 .replace("/var/lib/bellwether", &folder);
             self.lab.write(

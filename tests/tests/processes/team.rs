@@ -1,12 +1,13 @@
 //! A team shares a mesh: the listener for other hosts, links in pages, and blocked names.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use bellwether_tests::deadline::{eventually, patiently};
 use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::program::{Finished, bellwether};
-use bellwether_tests::{Lab, WebhookReceiver, wait_until_linked};
+use bellwether_tests::{Lab, WebhookReceiver, port, wait_until_linked};
 
 /// A person who uses the team listener of one node.
 struct Colleague {
@@ -20,7 +21,22 @@ struct Colleague {
 impl Colleague {
     /// The operator `ann`. The node's configuration ends with `more`.
     async fn at(lab: &Lab, node: &str, more: &str) -> Self {
-        let url = format!("https://{}", lab.free_address());
+        Self::with_url(lab, node, format!("https://{}", lab.free_address()), more).await
+    }
+
+    /// The operator `ann` at a listener with a name. She dials its address, so the certificate is for that.
+    async fn at_named(lab: &Lab, node: &str) -> (String, Self) {
+        let port = port::free_on(&[Ipv4Addr::UNSPECIFIED.into()]);
+        let made = rcgen::generate_simple_self_signed([lab.ip().to_string()]).unwrap();
+        let ca = lab.write(&format!("{node}.pem"), &made.cert.pem());
+        let key = lab.write(&format!("{node}.key"), &made.signing_key.serialize_pem());
+        let more = format!("team_certificate = {ca:?}\nteam_key = {key:?}");
+        let ann = Self::with_url(lab, node, format!("https://{node}.test:{port}"), &more).await;
+        let url = format!("https://{}:{port}", lab.ip());
+        (ann.url.clone(), Self { url, ca, ..ann })
+    }
+
+    async fn with_url(lab: &Lab, node: &str, url: String, more: &str) -> Self {
         let config = lab.write(&format!("{node}.toml"), &format!("team_url = '{url}'\n{more}"));
         let mut new = bellwether();
         new.args("token new --name ann --role operator --link --config".split(' '));
@@ -46,7 +62,10 @@ impl Colleague {
 #[tokio::test]
 async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_acknowledges() {
     let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);
-    let (lost, ann) = (Colleague::at(&lab, "a", "").await, Colleague::at(&lab, "b", "").await);
+    let ((url_of_a, lost), (url_of_b, ann)) = (
+        Colleague::at_named(&lab, "a").await,
+        Colleague::at_named(&lab, "b").await,
+    );
     let duty = format!(
         "[[endpoints]]\nname = 'duty'\nkind = 'slack'\nurl = '{}'",
         pager.url("/hooks/x")
@@ -74,10 +93,10 @@ async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_ac
         c.run("endpoints test duty").await;
         link(url, "host=c").is_some()
     };
-    patiently("a link to the first node", async || test_links_to(&lost.url).await).await;
+    patiently("a link to the first node", async || test_links_to(&url_of_a).await).await;
 
     a.kill().await;
-    let id = patiently("the page", async || link(&ann.url, "host=a&alert=")).await;
+    let id = patiently("the page", async || link(&url_of_b, "host=a&alert=")).await;
     eventually("the alert at b", async || {
         ann.run("alerts --format json").await.stdout.contains(&id)
     })
@@ -86,15 +105,30 @@ async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_ac
         ann.run(&format!("ack {id} --format json")).await.json()["acknowledged_by"],
         "ann-at-home"
     );
+    let resolved = ann
+        .run(&format!("ack {id} --resolution gone --format json"))
+        .await
+        .json();
+    assert_eq!(
+        (&resolved["state"], &resolved["ack_note"]),
+        (&"acknowledged".into(), &"gone".into())
+    );
+    let message = format!(r#"{{"alert_id":"{id}","ack_by":"ann","resolution":"gone"}}"#);
+    ann.run(&format!(
+        "pub alerts acknowledgements {message} --event alert_acknowledged"
+    ))
+    .await
+    .expect(1, &["`administer`"]);
     ann.run("silence add --host a --for 1h --reason disk")
         .await
         .expect(0, &[]);
     ann.run("endpoints pause duty").await.expect(1, &["may not"]);
 
-    let a = node("a").seed(c.mesh()).start().await;
+    let on_loopback = Colleague::at(&lab, "a", "").await;
+    let a = node("a").config(&on_loopback.config).seed(c.mesh()).start().await;
     wait_until_linked(&[&a, &b, &c]).await;
-    patiently("no link to a listener that is gone", async || {
-        test_links_to(&ann.url).await
+    patiently("no link to a listener that is gone, or on loopback", async || {
+        test_links_to(&url_of_b).await
     })
     .await;
 }

@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use bellwether_config::TeamUrl;
 use bellwether_mesh::records::register::Record;
 use bellwether_mesh::{MemberState, Mesh, RegisterState};
 use bellwether_message::{Epoch, NodeId, Timestamp};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use crate::alerts::AlertsPart;
 use crate::audit::Change;
 
-/// Maximum number of blocked names. A node refuses further names; each side of a cut counts its own.
+/// Maximum number of blocked principals, and of blocked users. A node refuses further names; each side of a cut counts its own.
 const MAX_BLOCKED: usize = 1_000;
 /// How often a node checks that its URL is still on record. Another node removes it if the host is forgotten.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(10);
@@ -94,7 +95,9 @@ impl Team {
     /// # Errors
     /// [`BlockError::TooMany`].
     pub async fn block(&self, name: &str, by: &str) -> Result<BlockChange, BlockError> {
-        let blocked = self.blocked();
+        let mut blocked = self.blocked();
+        // Only the names of users have a colon.
+        blocked.retain(|other| other.name.contains(':') == name.contains(':'));
         if blocked.len() >= MAX_BLOCKED && blocked.iter().all(|other| other.name != name) {
             return Err(BlockError::TooMany);
         }
@@ -130,8 +133,12 @@ impl Team {
         })
     }
 
-    /// Tells all nodes the URL of this node's team listener, for as long as the future is polled.
+    /// Tells all nodes the URL of this node's team listener, for as long as the future is polled. A URL on loopback is
+    /// left out: it is for a proxy, and no person can follow a link to it.
     pub async fn announce(&self, url: String) -> Infallible {
+        if is_on_loopback(&url) {
+            return std::future::pending().await;
+        }
         let node = &self.node;
         let (key, own) = (
             format!("{URLS}{}", node.id()),
@@ -159,10 +166,17 @@ impl Team {
             .filter(|member| matches!(member.state, MemberState::Own | MemberState::Alive))
             .filter_map(|member| {
                 let announced: Announced = known.register().get(&format!("{URLS}{}", member.node))?;
-                (announced.epoch == member.epoch).then_some((member.node, announced.url))
+                // Nodes of 0.6.0 announce every URL.
+                (announced.epoch == member.epoch && !is_on_loopback(&announced.url))
+                    .then_some((member.node, announced.url))
             })
             .collect()
     }
+}
+
+fn is_on_loopback(url: &str) -> bool {
+    url.parse()
+        .is_ok_and(|url: TeamUrl| url.listen_address().ip().to_canonical().is_loopback())
 }
 
 /// Removes the URLs of the hosts that are no members any more. Returns the changed records.
