@@ -7,6 +7,7 @@ const globals = installed('globals');
 export default [
   installed('@eslint/js').configs.recommended,
   { files: ['crates/**'], languageOptions: { globals: globals.browser } },
+  { files: ['crates/**/*.mjs'], languageOptions: { globals: globals.node } },
   // Test programs run in Node.js, and send functions to a browser.
   { ignores: ['crates/**'], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
                 "json" | "text" => self.compare(&at, block, &printed),
                 "toml" => self.configure(&at, &block.code).await,
                 // Documentation tests compile Rust; the others run with the tests of clients.
-                "rust" | "python" | "js" | "ts" | "go" | "elixir" | "syslog-ng" | "rsyslog" => {}
+                "rust" | "python" | "js" | "ts" | "go" | "elixir" | "nginx" | "syslog-ng" | "rsyslog" => {}
                 // A part of Prometheus' configuration; `scripts/check-deploy` checks the whole.
                 "yaml" => {}
                 other => self.report(&at, &format!("no test knows examples in `{other}`")),
@@ -249,7 +249,12 @@ impl<'a> Reader<'a> {
         }
         std::fs::write(self.folder.join("example.toml"), self.localise(toml)).unwrap();
         self.ran += 1;
-        let finished = self.run("bellwether config check --config example.toml").await;
+        let mut check = self.shell("bellwether config check --config example.toml");
+        if toml.starts_with("team_url") {
+            // A line to add to a node that has its secret already.
+            check.env("SECRET_KEY_BASE_FILE", self.folder.join("etc/bellwether/secret"));
+        }
+        let finished = Finished::of(&mut check).await;
         if finished.code != Some(0) {
             self.report(at, &finished.stderr);
         }

@@ -21,6 +21,7 @@ mod elixir;
 mod event_types;
 mod jetstream;
 mod languages;
+mod live_pages;
 mod nats_js;
 mod nats_nodes;
 mod nats_py;
