@@ -14,6 +14,9 @@ use super::questions::{Answer, Question};
 pub(super) const MAX_ROOM_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes of this node's clients in all rooms. Further clients are refused.
 pub(super) const MAX_NODE_BYTES: usize = 32 * 1024 * 1024;
+/// Entries of one person that stay after their connections have ended. They no longer count towards the person's limit of
+/// subscriptions, so further entries leave at once.
+pub(super) const MAX_LEAVERS: usize = 256;
 /// Changes that are kept. A node that has missed more asks for its rooms again.
 pub(super) const MAX_CHANGES: usize = 16_384;
 /// An answer ends after the change or room with which it reaches this size. The asker then asks for the rest.
@@ -28,8 +31,8 @@ pub(super) struct OwnClients {
     version: u64,
     /// The entries that the latest changes have added or removed.
     changes: VecDeque<(Room, u64)>,
-    /// The entries whose connections have ended, by room, name and number, each with the time at which it leaves.
-    leavers: BTreeMap<(Room, String, u64), Duration>,
+    /// The entries whose connections have ended, by name, room and number, each with the time at which it leaves.
+    leavers: BTreeMap<(String, Room, u64), Duration>,
     /// Whether a task calls [`remove_leavers`](Self::remove_leavers).
     has_task: bool,
 }
@@ -56,7 +59,7 @@ impl OwnClients {
     /// Returns the number of the entry. It takes the place of a leaving entry of the same person, so a client that connects
     /// again and again holds one place. With the same data, nothing changes for others.
     pub(super) fn enter(&mut self, room: &Room, name: &str, Data(data): Data) -> Result<u64, Full> {
-        let key = |number| (room.clone(), name.to_owned(), number);
+        let key = |number| (name.to_owned(), room.clone(), number);
         let leaver = self.leavers.range(key(0)..=key(u64::MAX)).next();
         if let Some(number) = leaver.map(|((_, _, number), _)| *number) {
             self.leavers.remove(&key(number));
@@ -88,8 +91,14 @@ impl OwnClients {
 
     /// Lets an entry leave at the time `until`. Returns whether the caller has to start the task that removes leavers.
     pub(super) fn leave(&mut self, room: &Room, number: u64, until: Duration) -> bool {
-        if let Some(entry) = self.entry(room, number) {
-            self.leavers.insert((room.clone(), entry.name.clone(), number), until);
+        if let Some(name) = self.entry(room, number).map(|entry| entry.name.clone()) {
+            let from_name = self.leavers.range((name.clone(), Room::from(String::new()), 0)..);
+            let leavers = from_name.take_while(|((other, ..), _)| *other == name).count();
+            if leavers < MAX_LEAVERS {
+                self.leavers.insert((name, room.clone(), number), until);
+            } else {
+                self.remove(room, number);
+            }
         }
         !std::mem::replace(&mut self.has_task, true)
     }
@@ -97,7 +106,7 @@ impl OwnClients {
     /// Removes the entries whose time is over. Breaks if no more entries are leaving.
     pub(super) fn remove_leavers(&mut self, now: Duration) -> ControlFlow<()> {
         let due = Vec::from_iter(self.leavers.extract_if(.., |_, until| *until <= now));
-        for ((room, _, number), _) in due {
+        for ((_, room, number), _) in due {
             self.remove(&room, number);
         }
         self.has_task = !self.leavers.is_empty();
