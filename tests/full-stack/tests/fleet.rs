@@ -28,6 +28,8 @@ mod losses;
 mod order;
 #[path = "fleet/pages.rs"]
 mod pages;
+#[path = "fleet/presence.rs"]
+mod presence;
 #[path = "fleet/replaced_seed.rs"]
 mod replaced_seed;
 #[path = "fleet/replacing.rs"]

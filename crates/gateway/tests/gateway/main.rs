@@ -33,6 +33,7 @@ mod openapi;
 mod otlp;
 mod phoenix;
 mod policy_changes;
+mod presence;
 mod problems;
 mod processes;
 mod publish;

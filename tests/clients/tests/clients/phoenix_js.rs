@@ -32,6 +32,14 @@ async fn the_examples_of_the_page_work() {
 }
 
 #[tokio::test]
+async fn the_class_presence_works_unchanged() {
+    let lab = Lab::default();
+    let [a, b] = lab.two().await;
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/reference/presence.md");
+    node_js("phoenix_presence.cjs", &[page, &a.url(), &b.url()]).await;
+}
+
+#[tokio::test]
 async fn a_client_gets_every_message_once_when_its_node_is_killed_and_restarted() {
     check_resume("kill").await;
 }
