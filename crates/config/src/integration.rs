@@ -69,7 +69,7 @@ tables! {
 
         /// Usage of memory, disk or CPU in percent from which a warning is raised, 1 to 100, and below
         /// resource_critical_percent. Busy processors are reported only if that lasts for five minutes and programs
-        /// wait for them.
+        /// wait for them. With the default limits, scarce memory must last as long, and is critical only if it does harm.
         resource_warning_percent = 75 => resource_warning { range: PERCENT, };
 
         /// Usage of memory, disk or CPU in percent from which the alert is critical, 1 to 100.
@@ -146,15 +146,15 @@ tables! {
         /// other nodes only warn.
         page_when_stopped = true => alerting.page_when_stopped {};
 
-        /// A URL, as of Healthchecks or Uptime Kuma, that this node calls each minute while paging works. Only nodes with
-        /// an on-call service call it. Empty: none.
+        /// A URL, as of Healthchecks or Uptime Kuma, that is called each minute while paging works, by one of the nodes that
+        /// have this URL and an on-call service. Empty: none.
         heartbeat_url = "" => heartbeat_url {};
 
         /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1000000.
         failed_publications = 10 => alerting.failed_publications { range: within(1, RATE_MAX, "publications"), };
 
         // A factor of 1 would report the usual rate as unusual.
-        /// Multiple of an instance's usual message rate above which the rate is reported as unusual, 2 to 1000.
+        /// Multiple of an instance's usual message rate above which a rate that lasts five minutes is unusual, 2 to 1000.
         volume_factor = 10 => alerting.volume_factor { range: within(2, 1_000, "times the usual"), };
 
         /// Messages per second below which a rate is never unusual, 0 to 1000000000.

@@ -63,6 +63,9 @@ pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
             let contention = Contention {
                 cpu_pressure: sample.cpu_pressure,
                 delay: if is_busy { Some(delay().await) } else { None },
+                memory_pressure: sample.memory_pressure,
+                memory_bytes: sample.memory.map(|size| size.total),
+                has_killed: sample.memory_kills > 0,
             };
             watches.on_sample(&sample, &contention);
             // Before that, it is not known whether a resource is used up.

@@ -13,10 +13,14 @@ use crate::rules::threshold::ThresholdSeverity;
 
 /// Consecutive samples above a limit that raise an alert.
 pub const SAMPLES: u32 = 2;
-/// How long the processors must be busy before an alert is raised. Shorter peaks are normal.
+/// How long the processors must be busy, or the memory scarce, before an alert is raised. Shorter peaks are normal.
 const BUSY_FOR: Duration = Duration::from_secs(5 * 60);
 /// Share of the time, in percent, in which programs must wait for a processor before busy processors are a problem.
 const CPU_PRESSURE: f64 = 20.0;
+/// Share of the time, in percent, in which programs must wait for memory before scarce memory is critical.
+const MEMORY_PRESSURE: f64 = 10.0;
+/// Almost no memory is left below this share of it, but always below the first number of bytes, and never above the second.
+const LAST_MEMORY: (f64, u64, u64) = (0.03, 100 << 20, 2 << 30);
 /// Scheduling delay of the node itself from which busy processors are a critical problem. For comparison: other nodes
 /// suspect a node after about a second of silence.
 const HARMFUL_DELAY: Duration = Duration::from_millis(50);
@@ -24,6 +28,8 @@ const HARMFUL_DELAY: Duration = Duration::from_millis(50);
 const HYSTERESIS: f64 = 2.0;
 /// Percentage points by which a mount that was found full must grow to become critical. At most half of what is left.
 const GROWTH: f64 = 0.1;
+/// A mount that was found fuller than this, and has had room since, has grown when it is above this usage again.
+const NEARLY_FULL: f64 = 98.0;
 
 named! {
     /// A resource of the host.
@@ -39,13 +45,19 @@ named! {
     }
 }
 
-/// How long programs wait for the processors.
+/// The signs that a high usage of the processors or of the memory does harm.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Contention {
     /// Share of the last minutes in which programs waited for a processor, in percent.
     pub cpu_pressure: Option<f64>,
     /// Scheduling delay of the node itself; `None` if that was not measured.
     pub delay: Option<Duration>,
+    /// Share of the last minutes in which programs waited for memory, in percent.
+    pub memory_pressure: Option<f64>,
+    /// Bytes of memory, if they were measured.
+    pub memory_bytes: Option<u64>,
+    /// Whether the kernel has killed a process for lack of memory since the previous sample.
+    pub has_killed: bool,
 }
 
 /// Checks one resource, such as the inodes of one mount, against its limits.
@@ -56,8 +68,12 @@ pub struct ResourceWatch {
     level: Option<ThresholdSeverity>,
     above_warning: Run,
     above_critical: Run,
-    /// The lowest usage of a mount that has always been above its critical limit, and has not grown.
+    /// The usage at which a mount was first seen, if that is above its critical limit and it has not grown beyond it.
     resting_at: Option<f64>,
+    /// The levels that usage alone reaches, however short and harmless it is.
+    plain: Vec<ThresholdSeverity>,
+    /// Whether a process was killed for lack of memory since the usage has last been below its critical limit.
+    has_killed: bool,
 }
 
 /// Consecutive samples above a limit.
@@ -77,14 +93,23 @@ impl ResourceWatch {
             above_warning: Run::default(),
             above_critical: Run::default(),
             resting_at: None,
+            plain: match resource {
+                Resource::Cpu | Resource::Memory => Vec::new(),
+                Resource::Disk | Resource::Inodes => ThresholdSeverity::ALL.into(),
+            },
+            has_killed: false,
         }
     }
 
+    /// Notes that an operator has chosen the limit of this level. For memory, usage alone then decides.
+    pub fn on_chosen_limit(&mut self, level: ThresholdSeverity) {
+        self.plain.extend((self.resource == Resource::Memory).then_some(level));
+    }
+
     /// Notes the usage of a mount when it was first seen. If that is above the critical limit, the mount only warns until it
-    /// grows: an archive may be full for years.
+    /// grows beyond that usage: an archive may be full for years, and a backup disk replaces its oldest copy.
     pub fn on_seen_at(&mut self, value: f64) {
-        let lowest = self.resting_at.map_or(value, |lowest| lowest.min(value));
-        self.resting_at = Some(lowest).filter(|lowest| *lowest > self.limits.critical);
+        self.resting_at = Some(value).filter(|value| *value > self.limits.critical);
     }
 
     /// Notes that the mount has grown before this watch began.
@@ -98,15 +123,18 @@ impl ResourceWatch {
         if !value.is_finite() || !limits.enabled {
             return;
         }
-        let rests = |lowest: &f64| value > limits.critical && value <= lowest + GROWTH.min((100.0 - lowest) / 2.0);
-        self.resting_at = self.resting_at.filter(rests).map(|lowest| lowest.min(value));
-        let lasting = match resource {
-            Resource::Cpu => BUSY_FOR,
-            _ => Duration::ZERO,
-        };
+        let rests = |first: &f64| value <= first + GROWTH.min((100.0 - first) / 2.0);
+        self.resting_at = self
+            .resting_at
+            .filter(rests)
+            .map(|first| first.min(value.max(NEARLY_FULL)));
+        let has_killed = self.has_killed || (resource == Resource::Memory && contention.has_killed);
+        self.has_killed = has_killed && value > limits.critical - HYSTERESIS;
         let holds = |level: ThresholdSeverity, limit: f64, above: &mut Run| {
-            let is_raised = before >= Some(level);
-            let matters = matters(resource, level, is_raised, contention);
+            // A kill is harm that has been done, so there is nothing to wait for.
+            let (is_raised, is_plain) = (before >= Some(level), self.has_killed || self.plain.contains(&level));
+            let lasting = if is_plain { Duration::ZERO } else { BUSY_FOR };
+            let matters = is_plain || matters(resource, level, value, is_raised, contention);
             *above = Run::next(*above, matters && value > limit, now);
             let remains = is_raised && matters && value > limit - HYSTERESIS.min(limit / 2.0);
             remains || (above.samples >= SAMPLES && now.saturating_sub(above.since) >= lasting)
@@ -121,9 +149,9 @@ impl ResourceWatch {
         };
     }
 
-    /// Whether it is a mount that was found full, and has not grown.
-    pub fn is_resting(&self) -> bool {
-        self.resting_at.is_some()
+    /// The usage beyond which a mount that was found full has grown. `None` once it has.
+    pub fn resting_at(&self) -> Option<f64> {
+        self.resting_at
     }
 
     /// The limits with which it was created.
@@ -158,15 +186,25 @@ impl Run {
 
 /// Whether usage above the limit of this level is a problem. Busy processors are a problem only if programs wait for
 /// them, and a critical one if the node itself waits, too. Where the system does not report how long programs wait, the
-/// delay of the node decides. An alert that was raised remains while half of these limits are reached.
-fn matters(resource: Resource, level: ThresholdSeverity, is_raised: bool, contention: &Contention) -> bool {
+/// delay of the node decides. Scarce memory is critical if programs wait for it, or almost none is left. An alert that was
+/// raised remains while half of these limits are reached.
+fn matters(resource: Resource, level: ThresholdSeverity, value: f64, is_raised: bool, contention: &Contention) -> bool {
     let share = if is_raised { 0.5 } else { 1.0 };
     let is_late = contention
         .delay
         .is_some_and(|delay| delay >= HARMFUL_DELAY.mul_f64(share));
     let pressure = contention.cpu_pressure;
     let is_waiting = pressure.map_or(is_late, |pressure| pressure >= CPU_PRESSURE * share);
+    let is_used_up = |total: u64| {
+        let (part, least, most) = LAST_MEMORY;
+        let last = ((total as f64 * part) as u64).clamp(least, most);
+        total as f64 * (1.0 - value / 100.0) * share < last as f64
+    };
     match (resource, level) {
+        (Resource::Memory, ThresholdSeverity::Critical) => {
+            contention.memory_pressure >= Some(MEMORY_PRESSURE * share)
+                || contention.memory_bytes.is_some_and(is_used_up)
+        }
         (Resource::Memory | Resource::Disk | Resource::Inodes, _) => true,
         (Resource::Cpu, ThresholdSeverity::Warning) => is_waiting,
         (Resource::Cpu, ThresholdSeverity::Critical) => is_waiting && is_late,
@@ -206,7 +244,7 @@ mod tests {
 
     #[test]
     fn two_consecutive_samples_above_a_limit_are_reported_once() {
-        let mut watch = watch(Resource::Memory);
+        let mut watch = watch(Resource::Disk);
         assert_eq!(run(&mut watch, "75 75 75.1 75 75.1 75.1 80 80"), "-----W--");
         assert_eq!(watch.level(), Some(ThresholdSeverity::Warning));
         assert_eq!(run(&mut watch, "90.1 90 90.1 95 95"), "---C-");
@@ -215,7 +253,7 @@ mod tests {
 
     #[test]
     fn an_alert_clears_two_points_below_its_limit() {
-        let mut watch = watch(Resource::Memory);
+        let mut watch = watch(Resource::Disk);
         assert_eq!(run(&mut watch, "95 95 88.1 88 88.1 73.1 73 60"), "-C-l--.-");
         assert_eq!(run(&mut watch, "95 95 10"), "-C.");
         // A critical peak above the warning limit raises a warning.
@@ -227,8 +265,8 @@ mod tests {
         for (first, values, changes) in [
             (95.0, "95 95 95.05 95 95.2 95.2 95", "-W--C--"),
             (99.96, "99.96 99.96 100 100", "-WC-"),
-            (100.0, "100 100 100 93 94 94", "-W--C-"),
-            (95.0, "95 95 80 92 92", "-W--C"),
+            (100.0, "100 100 100 93 94 94 98 100", "-W-----C"),
+            (93.0, "93 93 91 93 93 60 93 93 93.2", "-W---.-WC"),
             (89.99, "90.01 90.01", "-C"),
         ] {
             let mut watch = watch(Resource::Disk);
@@ -239,10 +277,54 @@ mod tests {
 
     #[test]
     fn an_unmeasured_resource_keeps_its_level() {
-        let mut watch = watch(Resource::Memory);
+        let mut watch = watch(Resource::Disk);
         assert_eq!(run(&mut watch, "80 NaN"), "--");
         assert_eq!(run(&mut watch, "80 inf -inf"), "W--");
         assert_eq!(watch.level(), Some(ThresholdSeverity::Warning));
+    }
+
+    /// The level after each minute. A word has the usage, and then `p` for pressure or `k` for a kill.
+    fn memory_levels(watch: &mut ResourceWatch, gib: u64, minutes: &str) -> String {
+        let after = |(minute, word): (u64, &str)| {
+            let contention = Contention {
+                memory_pressure: Some(if word.ends_with('p') { 30.0 } else { 1.0 }),
+                memory_bytes: Some(gib << 30),
+                has_killed: word.ends_with('k'),
+                ..Contention::default()
+            };
+            let value = word.trim_end_matches(['p', 'k']).parse().unwrap();
+            watch.on_sample(value, &contention, Duration::from_mins(minute));
+            match watch.level() {
+                None => '-',
+                Some(ThresholdSeverity::Warning) => 'W',
+                Some(ThresholdSeverity::Critical) => 'C',
+            }
+        };
+        (0..).zip(minutes.split(' ')).map(after).collect()
+    }
+
+    #[test]
+    fn scarce_memory_must_last_and_is_critical_only_if_it_does_harm() {
+        for (gib, minutes, expected) in [
+            (128, "70 99.5p 99.5p 99.5p 70 70 70", "-------"),
+            (128, "92 92 92 92 92 92 92 92", "-----WWW"),
+            (128, "98 98 98 98 98 98 98 98", "-----WWW"),
+            (128, "92p 92p 92p 92p 92p 92p 92p 92", "-----CCW"),
+            (128, "99 99 99 99 99 99 98 95", "-----CCW"),
+            (1, "92 92 92 92 92 92", "-----C"),
+            (128, "92 92k 92 92 92 92 92 85 92 92", "-WCCCCCWWW"),
+            (128, "80k 92 92 92", "----"),
+        ] {
+            let levels = memory_levels(&mut watch(Resource::Memory), gib, minutes);
+            assert_eq!(levels, expected, "{gib} GiB: {minutes}");
+        }
+    }
+
+    #[test]
+    fn a_limit_that_was_chosen_for_memory_applies_to_its_usage_alone() {
+        let mut watch = watch(Resource::Memory);
+        watch.on_chosen_limit(ThresholdSeverity::Critical);
+        assert_eq!(memory_levels(&mut watch, 128, "80 80 92 92"), "---C");
     }
 
     #[test]
@@ -254,6 +336,7 @@ mod tests {
             let sample = Contention {
                 cpu_pressure,
                 delay: delay_ms.map(Duration::from_millis),
+                ..Contention::default()
             };
             let after = |minute| {
                 watch.on_sample(100.0, &sample, minutes(minute));
@@ -279,7 +362,7 @@ mod tests {
         let mut is_rising = |minute: u64, cpu: f64| {
             let sample = Contention {
                 cpu_pressure: Some(60.0),
-                delay: None,
+                ..Contention::default()
             };
             watch.on_sample(cpu, &sample, Duration::from_secs(60 * minute));
             watch.is_rising()

@@ -18,6 +18,8 @@ use crate::rules::resources::{Contention, Resource, ResourceWatch};
 use crate::rules::threshold::ThresholdSeverity;
 
 const KINDS: [Kind; 2] = [Kind::ResourceCritical, Kind::ResourceWarning];
+/// The field in the alert of a mount that was found full, with the usage beyond which it has grown.
+const FOUND_AT: &str = "found_at";
 /// Time that a node gives each node before it on the same host to raise an alert that all of them could raise. The
 /// alert arrives faster than this.
 const TURN: Duration = Duration::from_millis(250);
@@ -36,6 +38,8 @@ pub(super) struct Watches<'a> {
 struct Watched {
     watch: ResourceWatch,
     mount: Option<String>,
+    /// Whether the alerts from before this watch may still show at which usage the mount was first seen.
+    must_recall: bool,
 }
 
 impl<'a> Watches<'a> {
@@ -55,7 +59,8 @@ impl<'a> Watches<'a> {
             let subject = self.subject(reading);
             let mut watched = before.remove(&subject).unwrap_or_else(|| self.begin(reading));
             // The node may learn of its earlier alerts only after the first samples.
-            if watched.watch.is_resting() {
+            if watched.must_recall {
+                watched.must_recall = !self.node.keeper().is_ready();
                 self.recall(&subject, &mut watched.watch);
             }
             watched.watch.on_sample(reading.percent, contention, self.node.uptime());
@@ -119,8 +124,23 @@ impl<'a> Watches<'a> {
         if reading.is_further_mount {
             watch.on_seen_at(reading.percent);
         }
-        let mount = reading.mount.clone();
-        Watched { watch, mount }
+        let (settings, defaults) = (self.settings, IntegrationSettings::default());
+        let table = settings
+            .resources
+            .get(reading.resource.name())
+            .copied()
+            .unwrap_or_default();
+        if table.warning_percent.is_some() || limits.warning != defaults.resource_warning {
+            watch.on_chosen_limit(ThresholdSeverity::Warning);
+        }
+        if table.critical_percent.is_some() || limits.critical != defaults.resource_critical {
+            watch.on_chosen_limit(ThresholdSeverity::Critical);
+        }
+        Watched {
+            watch,
+            mount: reading.mount.clone(),
+            must_recall: reading.is_further_mount,
+        }
     }
 
     /// After a restart or a reload, an open alert shows that a full mount is not seen for the first time.
@@ -134,7 +154,9 @@ impl<'a> Watches<'a> {
         });
         if critical.is_some() {
             watch.on_growth();
-        } else if let Some(value) = warning.and_then(|alert| alert.context.get("value")?.as_f64()) {
+        } else if let Some(value) =
+            warning.and_then(|alert| alert.context.get(FOUND_AT).or(alert.context.get("value"))?.as_f64())
+        {
             watch.on_seen_at(value);
         }
     }
@@ -209,6 +231,9 @@ async fn report_resource(node: &ReportersPart, subject: &str, watch: &ResourceWa
             if let Some(pool) = &reading.pool {
                 problem = problem.context(json!({COMMON_CAUSE: format!("{pool} on {own}")}));
             }
+            problem
+                .context
+                .extend(watch.resting_at().map(|usage| (FOUND_AT.to_owned(), usage.into())));
             if !reading.programs.is_empty() {
                 problem.words = format!("{usage}, most by {}", reading.programs.join(", "));
             }

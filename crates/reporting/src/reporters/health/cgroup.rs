@@ -88,8 +88,12 @@ impl Cgroups {
 
     /// The text of the file `cpu.pressure` of the process's own cgroup.
     pub(super) fn cpu_pressure(&self) -> Option<String> {
-        let cpu = self.cpu.as_ref()?;
-        read_to_string(cpu.mount.join(&cpu.own).join("cpu.pressure")).ok()
+        self.cpu.as_ref()?.read_own("cpu.pressure")
+    }
+
+    /// The text of the file `memory.pressure` of the process's own cgroup.
+    pub(super) fn memory_pressure(&self) -> Option<String> {
+        self.memory.as_ref()?.read_own("memory.pressure")
     }
 
     /// The smallest share of the CPUs, and the CPU time used of it.
@@ -157,6 +161,10 @@ impl Hierarchy {
             mount: root.join(mount.point.strip_prefix("/").ok()?),
             own: own.to_owned(),
         })
+    }
+
+    fn read_own(&self, file: &str) -> Option<String> {
+        read_to_string(self.mount.join(&self.own).join(file)).ok()
     }
 
     /// The process's own cgroup and the cgroups above it, relative to the mount, the outermost first.

@@ -8,6 +8,8 @@ use std::time::Instant;
 
 /// Programs that an alert names.
 const NAMED: usize = 3;
+/// A program with a smaller share of what is used is not named. The cause may be one that has ended, or is hidden from the node.
+const LEAST_SHARE: f64 = 0.05;
 
 /// Reads the processes in `/proc`. Those with the same name are one program.
 #[derive(Debug)]
@@ -27,8 +29,9 @@ impl Default for Programs {
 }
 
 impl Programs {
-    /// The programs with the most processor time since the previous call. As in `top`, 100 % is one core.
-    pub(super) fn busiest(&mut self, now: Instant) -> Vec<String> {
+    /// The programs with the most processor time since the previous call. As in `top`, 100 % is one core, also in
+    /// `all_percent`, the usage of all programs.
+    pub(super) fn busiest(&mut self, all_percent: f64, now: Instant) -> Vec<String> {
         let processes = Vec::from_iter(self.read("stat").filter_map(|(id, stat)| {
             // The name may have spaces and brackets.
             let (name, figures) = stat.split_once('(')?.1.rsplit_once(") ")?;
@@ -50,13 +53,14 @@ impl Programs {
             *used.entry(name).or_default() += ticks.saturating_sub(before.get(&id).copied().unwrap_or_default());
         }
         // A tick is a hundredth of a second.
-        first(used, |ticks| {
-            format!("{:.0} %", ticks as f64 / (now - then).as_secs_f64())
+        let seconds = (now - then).as_secs_f64();
+        first(used, all_percent * seconds, |ticks| {
+            format!("{:.0} %", ticks as f64 / seconds)
         })
     }
 
     /// The programs with the most resident memory. What the processes of a program may share counts once.
-    pub(super) fn largest(&self) -> Vec<String> {
+    pub(super) fn largest(&self, used_bytes: u64) -> Vec<String> {
         let mut used = BTreeMap::<String, (u64, u64)>::new();
         for (_, status) in self.read("status") {
             let field = |name: &str| {
@@ -73,7 +77,7 @@ impl Programs {
         let used = used
             .into_iter()
             .map(|(name, (private, shared))| (name, private + shared));
-        first(used, |kib| match kib.div_ceil(1024) {
+        first(used, used_bytes as f64 / 1024.0, |kib| match kib.div_ceil(1024) {
             mib @ ..1024 => format!("{mib} MiB"),
             mib => format!("{:.1} GiB", mib as f64 / 1024.0),
         })
@@ -103,8 +107,8 @@ fn program(name: &str) -> String {
         .replace(char::is_control, "?")
 }
 
-fn first(used: impl IntoIterator<Item = (String, u64)>, amount: impl Fn(u64) -> String) -> Vec<String> {
-    let mut used = Vec::from_iter(used.into_iter().filter(|(_, used)| *used > 0));
+fn first(used: impl IntoIterator<Item = (String, u64)>, all: f64, amount: impl Fn(u64) -> String) -> Vec<String> {
+    let mut used = Vec::from_iter(used.into_iter().filter(|(_, used)| *used as f64 > all * LEAST_SHARE));
     used.sort_by_key(|(_, used)| Reverse(*used));
     used.into_iter()
         .take(NAMED)
@@ -121,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_three_largest_programs_are_named_without_arguments() {
+    fn the_three_largest_programs_are_named_without_arguments_unless_their_share_is_small() {
         let folder = TempDir::new().unwrap();
         let write = |id: u32, name: &str, ticks: u64, [private, shared]: [u64; 2]| {
             let process = folder.path().join(id.to_string());
@@ -148,17 +152,19 @@ mod tests {
             before: None,
         };
         assert_eq!(
-            programs.largest(),
+            programs.largest(0),
             ["postgres (1.5 GiB)", "npm (700 MiB)", "nginx (20 MiB)"]
         );
+        assert_eq!(programs.largest(3 << 30), ["postgres (1.5 GiB)", "npm (700 MiB)"]);
 
         let start = Instant::now();
-        assert!(programs.busiest(start).is_empty());
+        assert!(programs.busiest(190.0, start).is_empty());
         write(2, "postgres", 600, [0, 0]);
+        write(5, "nginx", 2, [0, 0]);
         write(6, "postgres", 250, [0, 0]);
         write(4, "npm --key) 123", 50, [0, 0]);
         assert_eq!(
-            programs.busiest(start + Duration::from_secs(10)),
+            programs.busiest(190.0, start + Duration::from_secs(10)),
             ["postgres (150 %)", "npm (10 %)"]
         );
     }

@@ -24,6 +24,7 @@ const ZFS_CACHE: &str = "/proc/spl/kstat/zfs/arcstats";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// How long programs wait for a processor (Pressure Stall Information, proc(5)).
 const CPU_PRESSURE: &str = "/proc/pressure/cpu";
+const MEMORY_PRESSURE: &str = "/proc/pressure/memory";
 
 /// One sample of the host or container. Values that could not be read are `None`.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -40,6 +41,8 @@ pub(super) struct Sample {
     pub(super) took_ms: u64,
     /// Percent of the last five minutes in which programs waited for a processor.
     pub(super) cpu_pressure: Option<f64>,
+    /// Percent of the last five minutes in which programs waited for memory.
+    pub(super) memory_pressure: Option<f64>,
     /// Everything that has limits. No limit for the load would fit every host.
     pub(super) readings: Vec<Reading>,
     /// The mounts that could not be measured, each with the reason.
@@ -175,6 +178,11 @@ impl Sampler {
                 None => read_to_string(CPU_PRESSURE).ok(),
             }
             .and_then(|text| pressure(&text)),
+            memory_pressure: match container_memory {
+                Some(_) => self.cgroups.memory_pressure(),
+                None => read_to_string(MEMORY_PRESSURE).ok(),
+            }
+            .and_then(|text| pressure(&text)),
             cpu_usage: container_cpu.or(cpu_usage).map(round_to_hundredths),
             memory: container_memory.or_else(of_host),
             load_avg: load.filter(|load| load.is_finite()),
@@ -185,7 +193,10 @@ impl Sampler {
                 .rates(&read_to_string(INTERFACES).unwrap_or_default(), Instant::now()),
             ..Sample::default()
         };
-        self.add_cpu_and_memory(&mut sample, [container_cpu.is_some(), container_memory.is_some()]);
+        let cpus = container_cpu
+            .and(self.last_cpu)
+            .map_or(host_cpus as f64, |(share, _)| share.cpus);
+        self.add_cpu_and_memory(&mut sample, cpus, [container_cpu.is_some(), container_memory.is_some()]);
         for file_system in self.file_systems.measure(&mounts, alerted) {
             self.add_file_system(&mut sample, file_system);
         }
@@ -193,7 +204,7 @@ impl Sampler {
         sample
     }
 
-    fn add_cpu_and_memory(&mut self, sample: &mut Sample, is_of_container: [bool; 2]) {
+    fn add_cpu_and_memory(&mut self, sample: &mut Sample, cpus: f64, is_of_container: [bool; 2]) {
         let usage = [
             (Resource::Cpu, sample.cpu_usage),
             (Resource::Memory, sample.memory_usage()),
@@ -202,8 +213,8 @@ impl Sampler {
             let Some(percent) = percent else { continue };
             let programs = match resource {
                 _ if percent <= self.scarce_above[index] => Vec::new(),
-                Resource::Cpu => self.programs.busiest(Instant::now()),
-                _ => self.programs.largest(),
+                Resource::Cpu => self.programs.busiest(percent * cpus, Instant::now()),
+                _ => self.programs.largest(sample.memory.map_or(0, |size| size.used)),
             };
             sample.readings.push(Reading {
                 resource,
