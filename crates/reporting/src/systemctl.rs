@@ -1,5 +1,7 @@
 //! Asks systemd about units.
 
+mod exits;
+
 use std::io;
 use std::process::Stdio;
 use std::time::Duration;
@@ -7,7 +9,9 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::process::Command;
 
-const OF_UNIT: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,Result,NRestarts,Job,StatusText,ActiveEnterTimestampMonotonic";
+use crate::rules::units::Restarts;
+
+const OF_UNIT: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,Result,Restart,NRestarts,Job,StatusText,ActiveEnterTimestampMonotonic";
 
 /// What `systemctl show` prints: lines of `NAME=VALUE`.
 #[derive(Debug)]
@@ -49,6 +53,27 @@ impl Properties {
     /// How often systemd has restarted the unit since somebody last started it.
     pub fn restarts(&self) -> u32 {
         self.get("NRestarts").parse().unwrap_or(0)
+    }
+
+    /// The [restarts](Self::restarts), with the exits before them as far as this process has heard of them. `now` is the time
+    /// [`since_boot`].
+    pub fn restarts_at(&self, now: Duration) -> Restarts {
+        let clean = match self.get("Restart") {
+            "on-success" => u64::MAX,
+            // systemd counts a restart when the pause before it is over.
+            "always" => exits::clean_of(self.get("Id")) >> u8::from(self.get("SubState") == "auto-restart"),
+            _ => 0,
+        };
+        Restarts {
+            count: self.restarts(),
+            clean,
+            age: now.saturating_sub(self.started_at()),
+        }
+    }
+
+    /// Whether the unit has exited cleanly, and waits for the restart that its settings ask for.
+    pub fn is_between_runs(&self) -> bool {
+        self.get("SubState").starts_with("auto-restart") && self.get("Result") == "success"
     }
 
     /// When the unit last became active, by the clock of [`since_boot`].

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::reporters::ReportersPart;
 use crate::rules::units::{UnitState, UnitTrouble, UnitWatch, is_meant};
-use crate::systemctl::{Properties, systemctl};
+use crate::systemctl::{Properties, since_boot, systemctl};
 
 /// Units of a host with an alert of their own. Further units share one alert, whose unit is [`FURTHER`].
 const MAX_ALERTS: usize = 20;
@@ -32,6 +32,8 @@ const SKIPPED_LOOKS: u32 = 2;
 const BOOTED: &str = "/run/systemd/system";
 /// Has a link `invocation:UNIT` for each running unit, whose target changes with each start.
 const INVOCATIONS: &str = "/run/systemd/units";
+/// Has a file for each unit that a program has made at run time, as `systemd-run` and Podman do for each job.
+const TRANSIENT: &str = "/run/systemd/transient";
 
 /// What one look at the units leaves for the next.
 #[derive(Default)]
@@ -153,7 +155,7 @@ async fn look(node: &ReportersPart, watch: &mut UnitWatch, previous: &mut Previo
     for line in listed.lines() {
         match Vec::from_iter(line.trim_start_matches(['●', '*']).split_whitespace())[..] {
             [unit, _, "failed", ..] => {
-                watch.on_state(unit, UnitState::Failed, None, node.uptime());
+                watch.on_state(unit, state_of_failed(unit), None, node.uptime());
                 asked.remove(unit);
             }
             [unit, _, "activating", ..] => _ = asked.insert(unit.to_owned()),
@@ -163,7 +165,12 @@ async fn look(node: &ReportersPart, watch: &mut UnitWatch, previous: &mut Previo
     let asked = Vec::from_iter(asked.iter().map(String::as_str).filter(|unit| is_wanted(unit)));
     for units in asked.chunks(UNITS_AT_ONCE) {
         for unit in Properties::of_units(units).await? {
-            watch.on_state(unit.get("Id"), state_of(&unit), Some(unit.restarts()), node.uptime());
+            watch.on_state(
+                unit.get("Id"),
+                state_of(&unit),
+                Some(unit.restarts_at(since_boot())),
+                node.uptime(),
+            );
         }
     }
     watch.retain(is_wanted, node.uptime());
@@ -172,11 +179,19 @@ async fn look(node: &ReportersPart, watch: &mut UnitWatch, previous: &mut Previo
 
 fn state_of(unit: &Properties) -> UnitState {
     match unit.get("ActiveState") {
-        "failed" => UnitState::Failed,
-        _ if unit.is_active() => UnitState::Running,
+        "failed" => state_of_failed(unit.get("Id")),
+        _ if unit.is_active() || unit.is_between_runs() => UnitState::Running,
         // With a job, it waits for its start, as during a boot.
         "inactive" if unit.get("Job").is_empty() => UnitState::Stopped,
         _ => UnitState::Changing,
+    }
+}
+
+/// A transient unit never runs again, so its alert could not end. The folder is in memory, so this does not block.
+fn state_of_failed(unit: &str) -> UnitState {
+    match Path::new(TRANSIENT).join(unit).is_file() {
+        true => UnitState::Stopped,
+        false => UnitState::Failed,
     }
 }
 

@@ -17,6 +17,7 @@ use bellwether::Node;
 use bellwether::config::{CheckKind, CheckOptions, CheckSettings, Probe};
 use bellwether::services::ServiceStatus;
 use bellwether_message::views::CheckRun;
+use bellwether_reporting::rules::units::Crashes;
 use bellwether_reporting::systemctl::{Properties, since_boot};
 use bellwether_text::shortened;
 use bellwether_transport::TlsClient;
@@ -29,7 +30,6 @@ use self::blocking::Blocking;
 use self::certificate::{Certificate, CertificateHistory};
 use self::http::HttpRun;
 use self::processes::Processes;
-use self::unit::UnitHistory;
 
 /// Part of a command's output that is published, in bytes. Even with escapes it fits the details that a node keeps.
 const OUTPUT_BYTES: usize = 400;
@@ -84,7 +84,7 @@ impl Checks {
             let target = match settings.kind() {
                 _ if self.running.contains_key(name) => continue,
                 Ok(CheckKind::Probe(probe)) => Target::Probe(probe),
-                Ok(CheckKind::Unit(unit)) => Target::Unit(unit, UnitHistory::default()),
+                Ok(CheckKind::Unit(unit)) => Target::Unit(unit, Crashes::default()),
                 Ok(CheckKind::Job(_)) | Err(_) => continue,
             };
             let check = Check {
@@ -193,7 +193,7 @@ struct Check {
 
 enum Target {
     Probe(Probe),
-    Unit(String, UnitHistory),
+    Unit(String, Crashes),
 }
 
 /// How far a run has come, in case it fails.
@@ -246,7 +246,7 @@ impl Check {
             limit,
             ..Progress::default()
         };
-        let found = timeout(limit, self.probe(&mut progress)).await;
+        let found = timeout(limit, self.probe(node, &mut progress)).await;
         let found = found.unwrap_or_else(|_| {
             let waiting = progress.waits_for.map(|what| format!(": still waiting for {what}"));
             Err(progress.failed_handshake.take().unwrap_or_else(|| {
@@ -278,7 +278,7 @@ impl Check {
         }
     }
 
-    async fn probe(&mut self, progress: &mut Progress) -> anyhow::Result<Finding> {
+    async fn probe(&mut self, node: &Node, progress: &mut Progress) -> anyhow::Result<Finding> {
         let (options, tls, blocking) = (self.settings.options(), &*self.tls, &mut self.blocking);
         match &mut self.target {
             Target::Probe(Probe::Http(url)) => {
@@ -300,10 +300,12 @@ impl Check {
             Target::Probe(Probe::Command(program, arguments)) => {
                 command::execute(&self.processes, program, arguments).await
             }
-            Target::Unit(name, history) => {
+            Target::Unit(name, crashes) => {
                 progress.waits_for = Some("systemd");
                 let unit = Properties::of_unit(name).await?;
-                Ok(history.judge(name, &unit, since_boot()))
+                let failing = node.keeper().subjects(bellwether_problems::Kind::ServiceHealthFailure);
+                let may_be_failing = failing.contains(&self.name) || !node.alerts().is_up_to_date();
+                Ok(unit::judge(name, &unit, crashes, may_be_failing, since_boot()))
             }
         }
     }
