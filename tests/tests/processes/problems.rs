@@ -36,6 +36,7 @@ static PLAYING: Semaphore = Semaphore::const_new(20);
 const SLOWEST: [Kind; 16] = {
     use Kind::*;
     [
+        BusVolumeHigh,
         StreamCopiesMissing,
         ClockDrift,
         MeshesJoined,
@@ -44,7 +45,6 @@ const SLOWEST: [Kind; 16] = {
         PacketsSmall,
         DiskFailing,
         NodesLost,
-        BusVolumeHigh,
         StreamLost,
         BusInstanceUnavailable,
         StreamNoMajority,

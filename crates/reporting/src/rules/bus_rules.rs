@@ -14,7 +14,9 @@ use bellwether_problems::limits::BUFFER_NEARLY_FULL;
 const LAG_SAMPLES: u32 = 2;
 /// Fraction of the limit below which a buffer must fall before its consumer no longer counts as lagging.
 const LAG_CLEAR_FRACTION: f64 = 0.75;
-/// Number of intervals whose mean is the usual rate. A high rate that lasts this many intervals becomes the usual one.
+/// How long a rate must be high before that is reported. Batches are normal. After as long again, it becomes the usual rate.
+const HIGH_FOR: Duration = Duration::from_mins(5);
+/// Number of intervals whose mean is the usual rate.
 const HISTORY: usize = 10;
 /// Minimum number of intervals before any rate can be too high.
 const MIN_HISTORY: usize = 3;
@@ -53,7 +55,7 @@ pub struct BusSample {
 named! {
     /// A condition that is checked for each instance.
     pub enum BusRule {
-        /// Far more messages per second than usual. The value and the limit are rates.
+        /// Far more messages per second than usual, for five minutes. The value and the limit are rates.
         VolumeHigh = "volume_high",
         /// Too many publications failed within one interval. The value and the limit are counts.
         PublicationsFailed = "publications_failed",
@@ -143,7 +145,7 @@ impl BusRules {
             let messages = delta.published.saturating_add(delta.received);
             let rate = messages as f64 / interval.as_secs_f64();
             let was_high = state.raised.contains(&BusRule::VolumeHigh);
-            let (is_high, limit) = state.volume.on_rate(rate, was_high, &self.settings);
+            let (is_high, limit) = state.volume.on_rate(rate, *interval, was_high, &self.settings);
             changes.extend(state.update(BusRule::VolumeHigh, is_high, rate, limit));
 
             let limit = self.settings.failed_per_interval;
@@ -208,15 +210,17 @@ impl BusSample {
 struct Volume {
     /// The latest rates that were not high; at most [`HISTORY`].
     usual: VecDeque<f64>,
-    /// Rates since the rate became high; fewer than [`HISTORY`]. They are kept out of the usual rate: at the default
+    /// The latest rates since the rate became high; at most [`HISTORY`]. They are kept out of the usual rate: at the default
     /// factor, a single one among ten would raise the limit to its own value.
     high: VecDeque<f64>,
+    /// The time since the end of the first interval with a high rate.
+    high_for: Duration,
 }
 
 impl Volume {
-    /// Adds the rate of the last interval. Returns whether it is too high, and the limit. `was_high`: the previous rate
-    /// was too high, so the new rate must fall far below the limit.
-    fn on_rate(&mut self, rate: f64, was_high: bool, settings: &BusSettings) -> (bool, f64) {
+    /// Adds the rate of the last interval. Returns whether it has been too high for long, and the limit. `was_high`: that was
+    /// so before, so the new rate must fall far below the limit.
+    fn on_rate(&mut self, rate: f64, interval: Duration, was_high: bool, settings: &BusSettings) -> (bool, f64) {
         let limit = self.limit(settings);
         let highest_usual = if was_high { limit * CLEAR_FRACTION } else { limit };
         if self.usual.len() < MIN_HISTORY || rate <= highest_usual {
@@ -227,11 +231,18 @@ impl Volume {
             self.usual.push_back(rate);
             return (false, limit);
         }
-        self.high.push_back(rate);
-        if self.high.len() < HISTORY {
-            return (true, limit);
+        self.high_for = if self.high.is_empty() {
+            Duration::ZERO
+        } else {
+            self.high_for + interval
+        };
+        if self.high.len() >= HISTORY {
+            self.high.pop_front();
         }
-        // The rate has been high for `HISTORY` intervals: from now on, it is the usual one.
+        self.high.push_back(rate);
+        if self.high_for < 2 * HIGH_FOR || self.high.len() < HISTORY {
+            return (self.high_for >= HIGH_FOR, limit);
+        }
         self.usual = std::mem::take(&mut self.high);
         (false, self.limit(settings))
     }

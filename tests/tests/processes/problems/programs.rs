@@ -156,6 +156,8 @@ pub(super) async fn one_floods(mut stage: Stage) {
     // The node learns the usual rate from its first four samples.
     sleep(Duration::from_secs(25)).await;
     let publisher = Clients::of(stage.node("a").http()).publish_batches("events/orders", 100);
+    // A shorter flood is no problem.
+    sleep(Duration::from_mins(5)).await;
     check(&mut stage, "bus_volume_high:a:events", async |_| drop(publisher)).await;
 }
 

@@ -83,38 +83,52 @@ fn queue(queue_fill: f64, dropped: u64) -> BusSample {
 }
 
 #[test]
-fn an_unusually_high_rate_is_reported_once_and_cleared_once() {
-    let peaks: Vec<u64> = [vec![10_000; HISTORY - 1], vec![500]].concat();
-    let lasting: Vec<u64> = [vec![10_000; HISTORY], vec![90_000, 900_000]].concat();
-    let long_ago: Vec<u64> = [vec![9_000; 50], vec![0; HISTORY]].concat();
+fn an_unusually_high_rate_is_reported_once_it_has_lasted_five_minutes_and_cleared_once() {
+    // Each pair is a rate, and the seconds that it lasts. The changes are given with their second.
     for (case, usual, then, expected) in [
-        ("exactly ten times is allowed", vec![500; 20], vec![5_000], "."),
+        (
+            "exactly ten times is allowed",
+            &[(500, 20)][..],
+            &[(5_000, 400)][..],
+            "",
+        ),
+        ("a batch", &[(0, 20)], &[(20_000, 1), (0, 400)], ""),
+        (
+            "peaks do not add up",
+            &[(500, 20)],
+            &[(9_000, 300), (500, 1), (9_000, 300)],
+            "",
+        ),
         (
             "it is cleared at half the limit",
-            vec![500; 20],
-            vec![5_001, 9_000, 2_501, 2_500, 500],
-            "+..-.",
+            &[(500, 20)],
+            &[(5_001, 301), (2_501, 9), (2_500, 9)],
+            "+300 -310",
         ),
-        ("below the floor, no rate is unusual", vec![1; 10], vec![1_000], "."),
-        ("nor without a history", vec![], vec![50_000; MIN_HISTORY], "..."),
-        ("the history may be short", vec![0; MIN_HISTORY], vec![1_001], "+"),
-        ("old rates do not count", long_ago, vec![1_001], "+"),
+        ("below the floor, no rate is unusual", &[(1, 10)], &[(1_000, 400)], ""),
+        ("nor without a history", &[], &[(50_000, 400)], ""),
+        ("the history may be short", &[(0, MIN_HISTORY)], &[(1_001, 301)], "+300"),
+        (
+            "old rates do not count",
+            &[(9_000, 50), (0, HISTORY)],
+            &[(1_001, 301)],
+            "+300",
+        ),
         (
             "a high rate that lasts becomes usual",
-            vec![500; HISTORY],
-            lasting,
-            "+........-.+",
-        ),
-        (
-            "only consecutive high rates do",
-            vec![500; HISTORY],
-            peaks.repeat(2),
-            "+........-+........-",
+            &[(500, HISTORY)],
+            &[(10_000, 700), (900_000, 301)],
+            "+300 -600 +1000",
         ),
     ] {
         let mut fixture = Fixture::new();
-        let mut run = |rates: Vec<u64>| fixture.run(BusRule::VolumeHigh, rates.into_iter().map(volume));
-        assert_eq!(run(usual).replace('.', ""), "", "{case}");
+        let mut run = |rates: &[(u64, usize)]| {
+            let samples = rates.iter().flat_map(|&(rate, seconds)| vec![volume(rate); seconds]);
+            let changes = fixture.run(BusRule::VolumeHigh, samples);
+            let changes = changes.char_indices().filter(|(_, symbol)| *symbol != '.');
+            Vec::from_iter(changes.map(|(second, symbol)| format!("{symbol}{second}"))).join(" ")
+        };
+        assert_eq!(run(usual), "", "{case}");
         assert_eq!(run(then), expected, "{case}");
     }
 }
@@ -123,8 +137,11 @@ fn an_unusually_high_rate_is_reported_once_and_cleared_once() {
 fn rates_use_the_elapsed_time() {
     let mut fixture = Fixture::new();
     fixture.run(BusRule::VolumeHigh, [volume(500); 5]);
-    fixture.second += 9;
-    assert_eq!(fixture.run(BusRule::VolumeHigh, [volume(20_000); 2]), ".+");
+    let in_five_minutes = |rate: u64| {
+        fixture.second += 299;
+        fixture.run(BusRule::VolumeHigh, [volume(rate * 300)])
+    };
+    assert_eq!([500, 500, 20_000, 20_000].map(in_five_minutes), [".", ".", ".", "+"]);
 }
 
 #[test]
