@@ -51,6 +51,18 @@ pub struct SeriesId {
     pub topic: String,
 }
 
+impl SeriesId {
+    /// Whether it counts the messages in the buffers of an instance. Programs use the same name for their own queues.
+    pub(crate) fn is_queue_of_bus(&self) -> bool {
+        let is_instance = || {
+            bellwether_message::Instance::ALL
+                .iter()
+                .any(|instance| instance.name() == self.component)
+        };
+        self.name == "queue_depth" && self.topic == "performance" && self.labels.is_empty() && is_instance()
+    }
+}
+
 /// A series with its last report.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Series {

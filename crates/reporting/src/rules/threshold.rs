@@ -51,6 +51,7 @@ pub enum ThresholdScope {
 impl Threshold {
     pub(crate) fn applies_to(&self, id: &SeriesId) -> bool {
         self.rule.applies_to(&id.name, &id.component)
+            && (self.rule.component.is_some() || !id.is_queue_of_bus())
             && self
                 .labels
                 .iter()

@@ -429,3 +429,26 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_queue_depth_of_the_bus_matches_only_a_threshold_that_names_its_component() {
+    for (named, component, topic, expected) in [
+        (None, "events", "performance", false),
+        (Some("events"), "events", "performance", true),
+        (None, "shop", "performance", true),
+        (None, "events", "events", true),
+    ] {
+        let rule = ThresholdRule {
+            metric_name: "queue_depth".to_owned(),
+            component: named.map(str::to_owned),
+            ..max(1)
+        };
+        let id = SeriesId {
+            name: rule.metric_name.clone(),
+            component: component.to_owned(),
+            topic: topic.to_owned(),
+            ..SeriesId::default()
+        };
+        assert_eq!(of_node(rule).applies_to(&id), expected, "{named:?} {id:?}");
+    }
+}
