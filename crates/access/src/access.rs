@@ -220,11 +220,23 @@ impl Access {
     }
 
     /// The tokens that clients have used within the last day, the first to expire first. Tokens made for less than a
-    /// week are left out.
+    /// week, and [personal tokens](Self::personal_tokens), are left out.
     pub fn tokens_in_use(&self, now: Timestamp) -> Vec<TokenInUse> {
         let mut tokens = self.inner.tokens_in_use.all(now);
         tokens.retain(|token| !self.is_blocked(&token.principal));
         tokens
+    }
+
+    /// The tokens that [people have used](Caller::note_personal_use).
+    #[doc(hidden)]
+    pub fn personal_tokens(&self) -> Vec<TokenInUse> {
+        self.inner.tokens_in_use.personal()
+    }
+
+    pub(crate) fn on_personal_use(&self, presented: &Presented) {
+        if let Some(token) = presented.token() {
+            self.inner.tokens_in_use.on_personal_use(token.claims.id);
+        }
     }
 
     /// The valid tokens that clients have used within the last day, with their keys. A token is left out once its principal

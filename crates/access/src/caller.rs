@@ -78,6 +78,12 @@ impl Caller {
         self.0.presented.token().map(|token| token.claims.name.as_str())
     }
 
+    /// Notes that a person uses the caller's token, and is told when it expires. It then needs no alert.
+    #[doc(hidden)]
+    pub fn note_personal_use(&self) {
+        self.0.access.on_personal_use(&self.0.presented);
+    }
+
     /// The application's name for the caller, if it holds the [token of a user](Self::make_user_token). Its principal is
     /// called `user:NAME`.
     pub fn user_name(&self) -> Option<&str> {

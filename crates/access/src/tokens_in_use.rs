@@ -57,6 +57,8 @@ struct Used {
     token: TokenInUse,
     key: KeyId,
     at: Timestamp,
+    /// Whether it has asked who it is, as the dashboard does. The dashboard then tells its holder when it expires.
+    is_personal: bool,
     /// Each open session has a clone.
     sessions: Arc<()>,
 }
@@ -111,9 +113,25 @@ impl TokensInUse {
                 token,
                 key,
                 at: now,
+                is_personal: false,
                 sessions: Arc::default(),
             },
         );
+    }
+
+    pub(crate) fn on_personal_use(&self, id: TokenId) {
+        self.0.lock().entry(id).and_modify(|used| used.is_personal = true);
+    }
+
+    /// The tokens that people use, however long they last.
+    pub(crate) fn personal(&self) -> Vec<TokenInUse> {
+        let tokens = self.0.lock();
+        Vec::from_iter(
+            tokens
+                .values()
+                .filter(|used| used.is_personal)
+                .map(|used| used.token.clone()),
+        )
     }
 
     /// The token counts as in use while the result is kept.
@@ -131,10 +149,12 @@ impl TokensInUse {
         tokens
     }
 
-    /// The tokens that are in use and not short-lived, the first to expire first.
+    /// The tokens of programs that are in use and not short-lived, the first to expire first.
     pub(crate) fn all(&self, now: Timestamp) -> Vec<TokenInUse> {
         let tokens = self.at(now);
-        let lasting = tokens.values().filter(|used| used.lasts() && used.is_recent(now));
+        let lasting = tokens
+            .values()
+            .filter(|used| used.lasts() && used.is_recent(now) && !used.is_personal);
         let mut all: Vec<TokenInUse> = lasting.map(|used| used.token.clone()).collect();
         all.sort_unstable_by_key(|token| (token.expires_at, token.id));
         all
@@ -213,6 +233,20 @@ mod tests {
         assert!(expire(at(2)).is_empty());
         let _session = tokens.hold(claims(1, 30).id);
         assert_eq!(expire(at(9)), [at(30)]);
+    }
+
+    #[test]
+    fn a_personal_token_needs_no_alert_and_still_counts_for_its_key() {
+        let tokens = TokensInUse::default();
+        for id in [1, 2] {
+            tokens.on_used(&claims(id, 30), key(1), at(0));
+        }
+        tokens.on_personal_use(claims(1, 30).id);
+        assert_eq!(
+            Vec::from_iter(tokens.all(at(0)).iter().map(|token| token.id)),
+            [claims(2, 30).id]
+        );
+        assert_eq!(tokens.with_keys(at(0)).len(), 2);
     }
 
     #[test]

@@ -43,6 +43,7 @@ try {
   await page.reload();
   await memberIs(page, 'a', 'self');
   assert.equal(await page.locator('#token-dialog').isVisible(), false, 'the tab keeps the token');
+  await until('the end of the token is told', async () => /Your access expires at/.test(await text(page, '#account:visible')));
   assert.ok(!page.url().includes(token));
   assert.deepEqual(await page.evaluate(() => ({ ...localStorage })), {}, 'the token must not be in the local storage');
   watch.expectClean(/status of 40[13]/);

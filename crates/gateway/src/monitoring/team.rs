@@ -1,9 +1,9 @@
 //! `/v1/me` and `/v1/blocked`: who a client is, and the names that no node serves.
 
 use axum::response::Response;
-use bellwether::Instance;
 use bellwether::alerts::team::{BlockChange, BlockError};
 use bellwether::catalogue::Reason as Violation;
+use bellwether::{Instance, Timestamp};
 use bellwether_access::Principal;
 use bellwether_delivery::{Reason, Refusal};
 use serde_json::json;
@@ -16,7 +16,7 @@ use crate::routes::list_routes;
 // An invalid name has the status of `UnknownType`.
 list_routes! {
     /// Who the client is, and what it may do about alerts
-    /// 200 {name: text|null, may_acknowledge may_silence: boolean} - `name` is null without a verified token
+    /// 200 {name: text|null, may_acknowledge may_silence: boolean, expires_at: time|null} - `name` and `expires_at` are null without a verified token. A token that has asked raises no alert before it expires
     GET "/v1/me" me = me, errors BadQuery;
 
     /// The names that are blocked
@@ -36,8 +36,11 @@ list_routes! {
 }
 
 async fn me(Call { client, .. }: Call) -> Response {
+    let now = Timestamp::now();
+    client.note_personal_use();
     json(&json!({
         "name": client.token_name(),
+        "expires_at": client.expires_in(now).map(|left| now.after(left)),
         "may_acknowledge": client.has_topic_permission(Instance::Alerts, ACKNOWLEDGEMENTS),
         "may_silence": client.has_silence_permission(),
     }))

@@ -127,7 +127,8 @@ async fn each_role_may_do_its_work_and_no_more() {
             };
             assert!(expected.contains(&status.as_u16()), "{role:?}: {request}: {status}");
         }
-        let me = server.client_with(&role.grant()).await.get("/v1/me").await.json();
+        let mut me = server.client_with(&role.grant()).await.get("/v1/me").await.json();
+        assert!(me.as_object_mut().unwrap().remove("expires_at").unwrap().is_string());
         assert_eq!(
             me,
             json!({"name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0})
@@ -137,6 +138,16 @@ async fn each_role_may_do_its_work_and_no_more() {
     for (body, by) in [("{}", "web"), (r#"{"by":"bob"}"#, "bob")] {
         let answer = operator.post("/v1/alerts/y/acknowledge", "", body).await;
         assert_eq!(answer.json()["acknowledged_by"], by);
+    }
+}
+
+#[tokio::test]
+async fn a_token_that_has_asked_who_it_is_is_personal() {
+    let (server, access) = closed_server().await;
+    let mut ann = server.client().await.with_token(&named_token("ann", 2, all_rights()));
+    for (path, personal) in [("/v1/members", 0), ("/v1/me", 1), ("/v1/members", 1)] {
+        assert_eq!(ann.get(path).await.status, 200);
+        assert_eq!(access.personal_tokens().len(), personal);
     }
 }
 

@@ -2,12 +2,18 @@
 // Who is signed in and what they may do, with the bar that remembers a token or signs out.
 
 import { byId, inputById, setAttribute, setHidden, setText } from './dom.js';
+import { clock } from './format.js';
 import { getJson } from './node.js';
 import { isFromLink, isRemembered, isSignedIn, remember, signOut } from './token.js';
+
+/** Two weeks. If less is left of a token, the bar opens once to say so. */
+const EXPIRES_SOON_MS = 14 * 86_400_000;
 
 export class Account {
   /** @type {string | null} the name in the token, if the node has verified it */
   name = null;
+  /** @type {string | null} the end of the token, if that is near */
+  #expiresAt = null;
 
   constructor() {
     const remembered = inputById('account-remember');
@@ -23,11 +29,14 @@ export class Account {
   }
 
   async load() {
-    /** @type {{name: string | null, may_acknowledge: boolean, may_silence: boolean} | null} */
+    /** @type {{name: string | null, expires_at?: string | null, may_acknowledge: boolean, may_silence: boolean} | null} */
     const me = await getJson('v1/me').catch(() => null);
     // The next request will try again.
     if (me === null) return;
     this.name = me.name;
+    const expiresAt = me.expires_at && Date.parse(me.expires_at) - Date.now() < EXPIRES_SOON_MS ? me.expires_at : null;
+    if (expiresAt !== null && this.#expiresAt === null) showBar(true);
+    this.#expiresAt = expiresAt;
     // The style sheet hides the buttons whose `data-needs` is missing here.
     setAttribute(document.documentElement, 'data-may', `${me.may_acknowledge ? 'acknowledge' : ''} ${me.may_silence ? 'silence' : ''}`);
     this.#show();
@@ -36,7 +45,8 @@ export class Account {
   #show() {
     setHidden(byId('account-open'), !isSignedIn());
     setText(byId('account-open'), this.name ?? 'Signed in');
-    setText(byId('account-words'), `You are signed in${this.name === null ? '' : ` as ${this.name}`}${isRemembered() ? '' : ', in this tab only'}.`);
+    const end = this.#expiresAt === null ? '' : ` Your access expires at ${clock(this.#expiresAt)}; ask for a new link.`;
+    setText(byId('account-words'), `You are signed in${this.name === null ? '' : ` as ${this.name}`}${isRemembered() ? '' : ', in this tab only'}.${end}`);
     inputById('account-remember').checked = isRemembered();
   }
 }

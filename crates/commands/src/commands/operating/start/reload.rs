@@ -171,6 +171,14 @@ impl Reloader {
         let tokens = self.live_settings.access.tokens_in_use(Timestamp::now()).into_iter();
         let tokens = tokens.map(|token| (token.principal, token.issued_at..=token.expires_at));
         self.node.check_expiries(certificate, tokens);
+        // A token may have raised its alert before its holder opened the dashboard.
+        let personal = self.live_settings.access.personal_tokens();
+        self.node.keeper().end_where(Kind::TokenExpiring, |alert| {
+            let expires_at = alert.text("expires_at").and_then(|at| at.parse::<Timestamp>().ok());
+            personal
+                .iter()
+                .any(|token| token.principal == alert.subject && Some(token.expires_at) == expires_at)
+        });
     }
 
     /// Raises or ends the warning about forwarded requests. It outlasts a time without any, since the proxy may still be there.
