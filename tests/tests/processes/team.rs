@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use bellwether_tests::deadline::{eventually, patiently};
 use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::program::{Finished, bellwether};
-use bellwether_tests::{Lab, WebhookReceiver, port, wait_until_linked};
+use bellwether_tests::{Lab, Process, WebhookReceiver, port, wait_until_linked};
 
 /// A person who uses the team listener of one node.
 struct Colleague {
@@ -188,6 +188,27 @@ async fn a_given_certificate_is_renewed_and_leaves_the_local_listener_alone() {
     ann.run("members").await.expect(0, &[]);
     renew();
     eventually("the new certificate", async || ann.run("members").await.code == Some(0)).await;
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_listen_for_its_team_runs_and_says_so() {
+    let lab = Lab::default();
+    let ann = Colleague::at(&lab, "a", "").await;
+    let taken = std::net::TcpListener::bind(ann.url.trim_start_matches("https://")).unwrap();
+    let node = || lab.node("a").config(&ann.config).with_integration();
+    let mut a = node().start().await;
+    let is_shown = async |node: &Process| {
+        node.run("alerts")
+            .await
+            .stdout
+            .contains("a port that nothing else uses")
+    };
+    eventually("the alert", async || is_shown(&a).await).await;
+    a.terminate().await;
+    drop(taken);
+    let a = node().start().await;
+    ann.run("members").await.expect(0, &[]);
+    eventually("its end", async || !is_shown(&a).await).await;
 }
 
 #[tokio::test]

@@ -227,14 +227,14 @@ async fn run_epoch(
     hangups: &mut Signal,
 ) -> Result<Option<Refused>, Failure> {
     let Bound {
-        listeners,
+        mut listeners,
         live_settings,
         endpoint_settings,
         mut requests,
         stopping,
     } = bound;
     let systemd = stopping.systemd.clone();
-    let team_url = config.team_url.clone();
+    let (team_url, team_failure) = (config.team_url.clone(), listeners.team_failure.take());
     log_addresses(&node, &listeners, &config);
     let mesh = node.listen_addr();
     let addresses =
@@ -269,7 +269,7 @@ async fn run_epoch(
         reason = ListenersThread::failed(listeners.as_mut()) => StopReason::ListenersFailed(reason),
         never = refusals::watch(&access, &node) => match never {},
         never = shipper_watch::watch(&node) => match never {},
-        never = team::announce(&node, team_url) => match never {},
+        never = team::announce(&node, team_url, team_failure) => match never {},
         never = notify_ready(&node, &systemd) => match never {},
     };
     // Clients that still wait for the answer to a request learn that the node is stopping.

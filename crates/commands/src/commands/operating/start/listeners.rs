@@ -26,6 +26,8 @@ const DEFAULT_THREADS: usize = 4;
 /// The listeners, bound but not serving yet.
 pub(super) struct Listeners {
     gateway: Option<Gateway>,
+    /// Why nobody can reach the team listener.
+    pub(super) team_failure: Option<std::io::Error>,
     nats: Option<Nats>,
     /// The access control of all listeners.
     pub(super) access: Access,
@@ -57,13 +59,15 @@ impl Listeners {
             .as_ref()
             .map(|(_, tls)| tls.subscribe())
             .or_else(|| http.clone());
-        let gateways = gateway(config, http)?.into_iter().chain(team::bind(config, for_team)?);
+        let (local, (team, team_failure)) = (gateway(config, http)?, team::bind(config, for_team)?);
+        let gateways = local.into_iter().chain(team);
         let gateway = gateways.reduce(Gateway::merge).map(|gateway| {
             let gateway = gateway.watch_hosts(hosts).watch_origins(origins).controlled_by(control);
             gateway.dropped_log_lines(stderr::dropped_lines)
         });
         let listeners = Self {
             gateway,
+            team_failure,
             nats: config.nats.map(|listen| nats(config, listen, nats_tls)).transpose()?,
             access: access.clone(),
             revoked,

@@ -2,54 +2,114 @@
 
 use std::convert::Infallible;
 use std::fs::{self, Permissions};
-use std::io::ErrorKind;
-use std::net::TcpListener;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use bellwether::config::{TeamUrl, TlsFiles};
 use bellwether::{Config, Node};
 use bellwether_gateway::{Gateway, TeamListener};
+use bellwether_problems::{Kind, Problem};
 use bellwether_store::replace_private_file;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::client::verify_server_name;
 use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
+use serde_json::json;
+use socket2::{Domain, Socket, Type};
 use tokio::sync::watch;
 
 use super::files::ListenerTls;
 
-/// Binds the team listener, if there is one. `tls` has the configured certificate.
+/// Pause between two looks for an address that the host does not have yet.
+const LOOK_AFTER: Duration = Duration::from_secs(5);
+
+/// Binds the team listener, if there is one. `tls` has the configured certificate. A node must watch its host whether or not
+/// people can reach it, so the error of the socket is only returned, for [`announce`].
 pub(super) fn bind(
     config: &Config,
     tls: Option<watch::Receiver<Arc<ServerConfig>>>,
-) -> anyhow::Result<Option<Gateway>> {
-    let Some(url) = &config.team_url else { return Ok(None) };
+) -> anyhow::Result<(Option<Gateway>, Option<io::Error>)> {
+    let Some(url) = &config.team_url else {
+        return Ok((None, None));
+    };
     let address = url.listen_address();
-    let listener = TcpListener::bind(address).map_err(|err| {
-        let remedy = match err.kind() {
-            ErrorKind::AddrNotAvailable => "write an address of this host, or a name",
-            ErrorKind::PermissionDenied => "write a port from 1024 on, such as 7443",
-            _ => "write a port that nothing else uses",
-        };
-        anyhow!("cannot listen at {address} for `team_url`: {err}; {remedy}")
-    })?;
+    let (listener, failure) = match TcpListener::bind(address) {
+        Ok(listener) => (Some(listener), None),
+        // A cloud translates the public address of a host to the address of an interface.
+        Err(err) if err.kind() == ErrorKind::AddrNotAvailable && is_public(address.ip()) => {
+            tracing::info!(%address, "no interface has the address in `team_url`; listening at all addresses");
+            let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()));
+            listener.map_or_else(|err| (None, Some(err)), |listener| (Some(listener), None))
+        }
+        // A private address may be that of a VPN which starts later. Other networks must not get in instead.
+        Err(err) if err.kind() == ErrorKind::AddrNotAvailable => bind_ahead(address).map_or_else(
+            |other| (None, Some(io::Error::other(other))),
+            |listener| (Some(listener), Some(err)),
+        ),
+        Err(err) => (None, Some(err)),
+    };
+    let Some(listener) = listener else {
+        return Ok((None, failure));
+    };
     let tls = match tls {
         Some(tls) => tls,
         None => watch::channel(own_certificate(&config.data_directory(), url.host())?.http).1,
     };
     let host = url.host().into();
-    Ok(Some(Gateway::for_team(TeamListener { listener, host, tls })))
+    Ok((Some(Gateway::for_team(TeamListener { listener, host, tls })), failure))
 }
 
-/// Tells the other nodes the URL, for the links in their pages.
-pub(super) async fn announce(node: &Node, url: Option<TeamUrl>) -> Infallible {
-    match url {
-        Some(url) => node.alerts().team().announce(url.to_string()).await,
-        None => std::future::pending().await,
+/// Listens at an address that the host does not have yet. Only Linux allows that.
+fn bind_ahead(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    #[cfg(target_os = "linux")]
+    socket.set_freebind_v4(true)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(128)?;
+    Ok(socket.into())
+}
+
+/// Tells the other nodes the URL, for the links in their pages. While nobody can reach the listener, there is an alert instead.
+pub(super) async fn announce(node: &Node, url: Option<TeamUrl>, failure: Option<io::Error>) -> Infallible {
+    let Some(url) = url else {
+        return std::future::pending().await;
+    };
+    if let Some(err) = failure {
+        let (own, address) = (node.id(), url.listen_address());
+        let remedy = match err.kind() {
+            ErrorKind::PermissionDenied => "a port from 1024 on, such as 7443",
+            ErrorKind::AddrInUse => "a port that nothing else uses",
+            _ => "an address of that host, or a name",
+        };
+        tracing::error!(%address, %err, remedy, "cannot listen for `team_url`");
+        let problem =
+            |words| Problem::new(Kind::ReloadRefused, format!("{own}:team_url"), words).context(json!({"node": own}));
+        node.keeper().hold(problem(format!(
+            "{own} cannot listen at {address} for `team_url`: {err}. To do: write {remedy}, and restart the node"
+        )));
+        while err.kind() != ErrorKind::AddrNotAvailable || TcpListener::bind((address.ip(), 0)).is_err() {
+            tokio::time::sleep(LOOK_AFTER).await;
+        }
+        node.keeper().end(problem(format!("{own} listens at {address}")));
+    }
+    node.alerts().team().announce(url.to_string()).await
+}
+
+/// Whether an address is outside the ranges of private networks and VPNs.
+fn is_public(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(ip) => {
+            !(ip.is_private() || ip.is_link_local() || ip.is_loopback() || matches!(ip.octets(), [100, 64..128, ..]))
+        }
+        // Clouds do not translate these addresses.
+        IpAddr::V6(_) => false,
     }
 }
 
@@ -102,6 +162,21 @@ fn make(data_dir: &Path, files: &TlsFiles, host: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_public_address_may_stand_for_all_addresses_of_the_host() {
+        assert!(is_public([203, 0, 113, 7].into()));
+        for private in [
+            "10.8.0.1",
+            "192.168.1.1",
+            "100.100.0.1",
+            "169.254.0.1",
+            "127.0.0.2",
+            "fd00::1",
+        ] {
+            assert!(!is_public(private.parse().unwrap()), "{private}");
+        }
+    }
 
     #[test]
     fn the_certificate_is_kept_until_its_host_changes_or_it_is_damaged() {
