@@ -2,6 +2,7 @@
 
 mod connecting;
 mod smtp;
+mod telegram;
 mod tunnel;
 
 use std::io;
@@ -22,7 +23,7 @@ use self::connecting::{CONNECT_TIMEOUT, Connected, Connector};
 use self::smtp::Mailer;
 use crate::network::Network;
 use crate::rules::address::{AddressError, Reach};
-use crate::rules::endpoint::{Proxy, ProxyError, Routed};
+use crate::rules::endpoint::{ChannelKind, Proxy, ProxyError, Routed};
 use crate::rules::{SecretError, Url};
 
 /// Longest time of a request, from the look-up of the name to the end of the answer. The Standard Webhooks
@@ -54,6 +55,8 @@ pub(crate) struct Client {
     method: Method,
     /// Only for a mail server.
     mailer: Option<Mailer>,
+    /// Only for Telegram.
+    moved_to: Option<telegram::MovedTo>,
     /// Connections without a request, each with the time of its last response.
     idle: Mutex<Vec<(Connected, Instant)>>,
 }
@@ -77,6 +80,7 @@ impl Client {
             connector: Connector::new(transport, url, reach),
             method: Method::POST,
             mailer: None,
+            moved_to: None,
             idle: Mutex::default(),
         }
     }
@@ -87,6 +91,7 @@ impl Client {
         if let Some(channel) = routed.channel.as_ref().filter(|channel| channel.server.is_some()) {
             client.mailer = Some(Mailer::new(channel, routed.endpoint.secrets.first())?);
         }
+        client.moved_to = (routed.channel_kind() == Some(ChannelKind::Telegram)).then(Mutex::default);
         Some(client)
     }
 
@@ -116,6 +121,16 @@ impl Client {
             // In a box, so that the requests to webhooks stay small.
             return Box::pin(mailer.send(&self.connector, || Ok(request()?.1))).await;
         }
+        match &self.moved_to {
+            Some(moved_to) => Box::pin(telegram::send(self, moved_to, request)).await,
+            None => self.post_by_http(request).await,
+        }
+    }
+
+    async fn post_by_http(
+        &self,
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), PostError>,
+    ) -> Result<Answer, PostError> {
         let answered = timeout(REQUEST_TIMEOUT, self.exchange(request))
             .await
             .unwrap_or(Err(PostError::TimedOut));
@@ -239,6 +254,8 @@ pub(crate) enum PostError {
     Lost { source: hyper::Error },
     #[error("no answer within {} s", REQUEST_TIMEOUT.as_secs())]
     TimedOut,
+    #[error("the mail server has not confirmed the mail within {} s", smtp::CONFIRMED_WITHIN.as_secs())]
+    Unconfirmed,
     #[error("the URL of the endpoint cannot be requested")]
     Invalid,
     #[error("the request cannot be signed: {0}")]

@@ -27,7 +27,8 @@ pub(crate) use self::holding::open_keys;
 use self::overdue::Overdue;
 pub(crate) use self::standby::Standby;
 pub(crate) use self::unserved::Unserved;
-use crate::client::PostError;
+use crate::client::{PostError, REQUEST_TIMEOUT};
+use crate::keys;
 use crate::rules::agenda::Agenda;
 use crate::rules::endpoint::Routed;
 use crate::rules::flapping::Flapping;
@@ -125,7 +126,8 @@ pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool)
 impl OnCall {
     /// Sends one request. `None` if this node has stopped being the sender while it waited for a connection.
     async fn send(&mut self, mut notices: Vec<Notice>, tries: u32) -> Option<Next> {
-        let id = rand::random();
+        let Sending { shared, name, .. } = &*self.sending;
+        let id = notice::id_of(name.as_str(), &notices, |id| shared.version(&keys::incident(name, id)));
         notice::prepare(&self.sending.routed, &mut notices, id);
         let notices = notices.as_slice();
         let (sending, first, began) = (&*self.sending, &notices.first()?.incident, Instant::now());
@@ -153,6 +155,13 @@ impl OnCall {
             while has_connected.load(Ordering::Relaxed) || !hands_over(sending, self.trouble) {
                 sleep(CHECK_EVERY).await;
                 self.overdue.count(sending);
+                // Only a mail server may take this long. New settings do not wait for it.
+                if has_connected.load(Ordering::Relaxed) && began.elapsed() > REQUEST_TIMEOUT + CHECK_EVERY {
+                    if sending.stop.is_cancelled() {
+                        return;
+                    }
+                    Overdue::on_slow_answer(sending, &news, began.elapsed());
+                }
             }
         };
         let sent = tokio::select! {

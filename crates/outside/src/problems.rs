@@ -32,7 +32,7 @@ pub(crate) struct Problems {
     unserved: Unserved,
     /// The last result of `unserved`; `None` before the first.
     without_sender: Option<BTreeMap<String, Option<String>>>,
-    heartbeat: Heartbeat,
+    pub(crate) heartbeat: Heartbeat,
 }
 
 impl Problems {
@@ -44,17 +44,18 @@ impl Problems {
             return;
         }
         let has_service = own.values().any(|known| known.routed.endpoint.kind.is_on_call());
-        let can_page = node.alerts().is_up_to_date()
+        let services = shared.all::<IgnoredAny>(keys::ON_CALL);
+        let can_page = node.integration().enabled()
+            && node.alerts().is_up_to_date()
+            && services
+                .iter()
+                .any(|(name, _)| name.parse::<EndpointName>().is_ok_and(|name| inner.is_on(&name)))
             && without_sender.values().all(Option::is_none)
             && !failing(shared)
                 .keys()
                 .chain(given_up(shared).keys())
                 .any(|name| is_on_call(shared, name));
-        self.heartbeat.tick(
-            inner,
-            node.integration().heartbeat_url().filter(|_| has_service),
-            can_page,
-        );
+        self.heartbeat.tick(inner, has_service.then_some(can_page));
         self.without_sender = Some(without_sender);
     }
 
@@ -80,15 +81,14 @@ impl Problems {
                 .iter()
                 .filter_map(|(name, words)| Some(problem(kind, name, words.as_ref()?))),
         );
-        own.extend(self.heartbeat.failure().map(|reason| {
-            let words = format!(
-                "fails: {reason}. To do: check `alerting.heartbeat_url` at {}",
-                node.id()
-            );
-            problem(kind, &format!("{HEARTBEAT}{}", node.id()), &words).severity(Severity::Warning)
-        }));
+        // A service without a sender has its own alert, which explains the silence of the heartbeat.
+        let of_heartbeat = self.heartbeat.problem.as_ref().filter(|_| without_sender.is_empty());
+        own.extend(
+            of_heartbeat
+                .map(|words| problem(kind, &format!("{HEARTBEAT}{}", node.id()), words).severity(Severity::Warning)),
+        );
         node.keeper().report(kind, own, |alert| match &alert.subject {
-            name if name.starts_with(HEARTBEAT) => speaks_for(node, &alert.reporter) && self.heartbeat.is_well(),
+            name if name.starts_with(HEARTBEAT) => speaks_for(node, &alert.reporter) && self.heartbeat.is_well,
             name if failing.contains_key(name) || without_sender.contains_key(name) => false,
             name => has_record(keys::HEALTH, name) || has_record(keys::ON_CALL, name),
         });

@@ -20,6 +20,7 @@ pub mod agenda;
 pub(crate) mod doubt;
 pub(crate) mod flapping;
 pub mod health;
+pub(crate) mod heartbeat;
 pub mod incident;
 pub mod notice;
 pub mod pace;

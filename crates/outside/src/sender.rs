@@ -47,7 +47,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     let mut changes = inner.shared.changes();
     let mut checks = inner.node.interval(CHECK_EVERY);
     while !stop.is_cancelled() {
-        let assigned = assigned(&inner, &mut standby, &mut known_since);
+        let assigned = assigned(&inner, &mut standby, &problems, &mut known_since);
         problems.report(&inner);
         running.retain(|name, running| {
             // If a task has ended by itself, all are started again. New ones begin once the old ones have ended: both
@@ -92,6 +92,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
 fn assigned(
     inner: &Inner,
     standby: &mut Standby,
+    problems: &Problems,
     known_since: &mut BTreeMap<EndpointName, Duration>,
 ) -> BTreeMap<EndpointName, Assignment> {
     let (known, now) = (inner.assignments(), inner.node.uptime());
@@ -100,6 +101,7 @@ fn assigned(
     let is_new = |name: &EndpointName| now < known_since[name] + SETTLE_TIME && inner.node.living().len() > 1;
     let mut served = inner.served();
     standby.check(inner, &known, &mut served);
+    served.heartbeat.clone_from(&problems.heartbeat.own);
     inner.shared.serve(served);
     let servers = inner.shared.servers();
     let has_settled = !inner.node.is_signed() || (inner.node.readiness().ready && inner.node.uptime() >= SETTLE_TIME);

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::rules::health::Health;
+use crate::rules::heartbeat::Beat;
 use crate::rules::{EndpointName, turn};
 use crate::{keys, seal};
 
@@ -73,6 +74,9 @@ pub(crate) struct Served {
     /// The zones that the node does not reach, and whose messages it so cannot send to a webhook.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unreached_zones: BTreeSet<ZoneName>,
+    /// `None` from a node without an on-call service, or of release 0.6.0 or earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) heartbeat: Option<Beat>,
 }
 
 impl Shared {
@@ -111,6 +115,11 @@ impl Shared {
     pub(crate) fn changed_by(&self, key: &str) -> Option<NodeId> {
         let state = self.state.read();
         Some(state.register.record(key)?.node.clone())
+    }
+
+    /// Rises with each change of the value of a key, and with its removal.
+    pub(crate) fn version(&self, key: &str) -> Option<u64> {
+        Some(self.state.read().register.record(key)?.version)
     }
 
     /// The values of the keys that begin with `prefix`.
@@ -187,6 +196,18 @@ impl Shared {
             }
         }
         servers
+    }
+
+    /// The other living nodes that can send to an on-call service, with what they say about their heartbeats.
+    pub(crate) fn heartbeats(&self) -> Vec<(NodeId, Option<Beat>)> {
+        let living = self.node.mesh().map(|mesh| mesh.living()).unwrap_or_default();
+        let state = self.state.read();
+        let is_on_call = |name: &EndpointName| state.register.get::<Value>(&keys::on_call(name)).is_some();
+        let others = state.others.iter().filter(|(node, (epoch, served))| {
+            (served.heartbeat.is_some() || served.configured.union(&served.defined).any(is_on_call))
+                && living.contains(&((*node).clone(), *epoch))
+        });
+        Vec::from_iter(others.map(|(node, (_, served))| (node.clone(), served.heartbeat.clone())))
     }
 
     /// The members of release 0.4.0 or earlier that can send to each endpoint.

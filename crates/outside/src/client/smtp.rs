@@ -23,6 +23,9 @@ use crate::network::Connection;
 use crate::rules::Secret;
 use crate::rules::endpoint::{Channel, MailSecurity};
 
+/// Longest wait for the answer to the text, which a server may scan first. It has the mail by then, so another try would be
+/// a copy (RFC 5321, section 4.5.3.2.6).
+pub(super) const CONFIRMED_WITHIN: Duration = Duration::from_mins(10);
 /// Longest wait for the answer to `QUIT`. The server has the mail before.
 const QUIT_WITHIN: Duration = Duration::from_secs(1);
 
@@ -57,13 +60,22 @@ impl Mailer {
         let sending = async {
             let mut smtp = self.connect(connector).await?;
             let message = message()?;
-            let answer = self.transfer(&mut smtp, &message).await;
-            Ok::<_, PostError>((smtp, answer))
+            let answer = self.begin_mail(&mut smtp).await;
+            Ok::<_, PostError>((smtp, message, answer))
         };
         // lettre has no time limit for a connection that is open.
-        let (mut smtp, answer) = timeout(REQUEST_TIMEOUT, sending)
+        let (mut smtp, message, mut answer) = timeout(REQUEST_TIMEOUT, sending)
             .await
             .map_err(|_| PostError::TimedOut)??;
+        if let Some(begun) = answer.as_mut().ok().filter(|begun| begun.status < 400) {
+            match timeout(CONFIRMED_WITHIN, smtp.message(&message))
+                .await
+                .map_err(|_| PostError::Unconfirmed)?
+            {
+                Ok(reply) => begun.status = reply.code().into(),
+                Err(err) => answer = Err(err),
+            }
+        }
         let _ = timeout(QUIT_WITHIN, smtp.abort()).await;
         answer.or_else(|err| match err.status() {
             Some(code) => Ok(Answer {
@@ -110,7 +122,8 @@ impl Mailer {
         Ok(smtp)
     }
 
-    async fn transfer(&self, smtp: &mut AsyncSmtpConnection, message: &[u8]) -> Result<Answer, Error> {
+    /// Logs in and names the recipients. With a status below 400, the server then waits for the text.
+    async fn begin_mail(&self, smtp: &mut AsyncSmtpConnection) -> Result<Answer, Error> {
         if let Some(password) = &self.password {
             let login = Credentials::new(self.user.clone(), password.expose().to_owned());
             smtp.auth(&[Mechanism::Plain, Mechanism::Login], &login).await?;
@@ -127,10 +140,7 @@ impl Mailer {
         let (codes, words): (Vec<u16>, Vec<String>) = refused.into_iter().unzip();
         let (status, is_partial) = match codes.iter().min() {
             Some(&mildest) if codes.len() == self.to.len() => (mildest, false),
-            refusal => {
-                smtp.command(Data).await?;
-                (smtp.message(message).await?.code().into(), refusal.is_some())
-            }
+            refusal => (smtp.command(Data).await?.code().into(), refusal.is_some()),
         };
         Ok(Answer {
             status,

@@ -2,72 +2,107 @@
 
 use std::time::Duration;
 
+use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 
 use crate::client::Client;
 use crate::endpoints::Inner;
 use crate::rules::Url;
 use crate::rules::address::Reach;
+use crate::rules::heartbeat::{Beat, caller, reporter};
 
 const CALL_EVERY: Duration = Duration::from_mins(1);
-/// Failures in a row that are a problem. A service that has never been called may not notice that itself.
-const MAX_FAILURES: u32 = 3;
+/// A node that becomes the caller waits this long: the others learn of that meanwhile, and nodes that fail one after the other
+/// stay within the rate of the service.
+const TAKES_OVER_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeat {
     url: Option<Url>,
-    due_at: Duration,
-    /// At most one request.
-    calling: JoinSet<Result<(), String>>,
-    /// `None` until a request has ended.
-    last: Option<Result<(), String>>,
-    failures: u32,
+    /// `None` at a node without an on-call service.
+    pub(crate) own: Option<Beat>,
+    /// `None` while this node is not the caller.
+    due_at: Option<Duration>,
+    /// At most one request. It ends with `None` if the service has ignored it, because others call, too.
+    calling: JoinSet<Option<Result<(), String>>>,
+    /// Why the last request of this node has failed.
+    reason: String,
+    /// What is wrong, if this node has to report that.
+    pub(crate) problem: Option<String>,
+    /// Whether the last request of the caller was accepted, or this node has nothing to call.
+    pub(crate) is_well: bool,
 }
 
 impl Heartbeat {
-    /// Begins a request if that is due. Call it about once a second.
-    pub(crate) fn tick(&mut self, inner: &Inner, url: Option<Url>, can_page: bool) {
-        if url != self.url {
+    /// Begins a request if that is due. Call it about once a second. `can_page` is `None` at a node without an on-call service.
+    pub(crate) fn tick(&mut self, inner: &Inner, can_page: Option<bool>) {
+        let (node, url) = (&inner.node, inner.node.integration().heartbeat_url());
+        if url != self.url || can_page.is_none() {
             *self = Self { url, ..Self::default() };
         }
-        if let Some(Ok(result)) = self.calling.try_join_next() {
-            self.failures = if result.is_ok() {
-                0
-            } else {
-                self.failures.saturating_add(1)
-            };
-            self.last = Some(result);
+        let fingerprint = self.url.as_ref().map(fingerprint).unwrap_or_default();
+        let mut beats = inner.shared.heartbeats();
+        // A node of an earlier release does not tell its URL, and calls by itself.
+        beats.retain(|(_, beat)| beat.as_ref().is_none_or(|beat| beat.url == fingerprint));
+        self.own = can_page.map(|can_page| Beat {
+            url: fingerprint,
+            can_page,
+            ..self.own.take().unwrap_or_default()
+        });
+        let (Some(url), Some(own)) = (&self.url, &mut self.own) else {
+            let words = format!(
+                "is never called: no node with that URL has an on-call service. To do: add one at {}, or remove the URL there",
+                node.id()
+            );
+            self.problem = (self.url.is_some() && beats.is_empty()).then_some(words);
+            self.is_well = true;
+            return;
+        };
+        if let Some(Ok(Some(result))) = self.calling.try_join_next() {
+            (own.is_well, own.failures) = (result.is_ok(), own.failures.saturating_add(1));
+            self.reason = result.err().unwrap_or_default();
         }
-        let now = inner.node.uptime();
-        if let Some(url) = self
-            .url
-            .as_ref()
-            .filter(|_| can_page && now >= self.due_at && self.calling.is_empty())
-        {
+        let others = beats.into_iter().filter_map(|(node, beat)| Some((node, beat?)));
+        let beats = Vec::from_iter(others.chain([(node.id().clone(), own.clone())]));
+        let is_caller = caller(&beats).is_some_and(|(caller, _)| caller == node.id());
+        self.is_well = caller(&beats).is_some_and(|(_, beat)| beat.is_well);
+        own.is_well &= is_caller;
+        own.failures = if self.is_well { 0 } else { own.failures };
+        self.problem = (!self.is_well && reporter(&beats) == Some(node.id())).then(|| {
+            format!(
+                "fails: {}. To do: check `alerting.heartbeat_url` at {}",
+                self.reason,
+                node.id()
+            )
+        });
+
+        let now = node.uptime();
+        self.due_at = is_caller.then(|| self.due_at.unwrap_or(now + TAKES_OVER_AFTER));
+        if let Some(due_at) = self.due_at.filter(|due_at| now >= *due_at && self.calling.is_empty()) {
             // A late tick does not delay the next request.
-            self.due_at = self.due_at.max(now.saturating_sub(Duration::from_secs(1))) + CALL_EVERY;
-            let client = Client::new(inner.transport.clone(), url.clone(), Reach::Anywhere);
-            self.calling.spawn(async move {
-                // Uptime Kuma 1 takes no POST.
-                match client.get().await.map_err(|err| err.to_string())?.status {
-                    200..300 => Ok(()),
-                    status => Err(format!("status {status}")),
-                }
-            });
+            self.due_at = Some(due_at.max(now.saturating_sub(Duration::from_secs(1))) + CALL_EVERY);
+            self.calling
+                .spawn(call(Client::new(inner.transport.clone(), url.clone(), Reach::Anywhere)));
         }
     }
+}
 
-    /// Why the requests keep failing.
-    pub(crate) fn failure(&self) -> Option<&String> {
-        self.last
-            .as_ref()?
-            .as_ref()
-            .err()
-            .filter(|_| self.failures >= MAX_FAILURES)
+async fn call(client: Client) -> Option<Result<(), String>> {
+    // Uptime Kuma 1 takes no POST.
+    let answer = match client.get().await {
+        Ok(answer) => answer,
+        Err(err) => return Some(Err(err.to_string())),
+    };
+    // Healthchecks has the status 200 for these two.
+    match (answer.status, answer.text.trim()) {
+        (200, "OK (rate limited)") => None,
+        (200, "OK (not found)") => Some(Err("the service knows no check with that URL".to_owned())),
+        (200..300, _) => Some(Ok(())),
+        (status, _) => Some(Err(format!("status {status}"))),
     }
+}
 
-    /// Whether the last request was accepted, or there is no URL.
-    pub(crate) fn is_well(&self) -> bool {
-        self.url.is_none() || self.last == Some(Ok(()))
-    }
+fn fingerprint(url: &Url) -> String {
+    let digest = Sha256::digest(url.origin() + url.path());
+    digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }

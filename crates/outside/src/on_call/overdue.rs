@@ -33,7 +33,7 @@ impl Overdue {
         self.count(sending);
         let pages = pages(sending, due);
         if let Some((page, reason)) = pages.first().zip(obstacle) {
-            keep_back(sending, page, reason, Duration::ZERO);
+            keep_back(sending, Some(page), reason, Duration::ZERO);
         }
         let is_accepted = |id: &str| known.iter().any(|incident| incident.id == id);
         let waiting = read(sending).and_then(|waiting| waiting.on_due(&pages, is_accepted));
@@ -61,13 +61,23 @@ impl Overdue {
         write(sending, read(sending).filter(|waiting| waiting.page.is_some()).as_ref());
     }
 
+    /// Records a request that has had no answer for the time `took`. Even if it has no page, new pages wait behind it.
+    pub(super) fn on_slow_answer(sending: &Sending, news: &[Notice], took: Duration) {
+        keep_back(
+            sending,
+            pages(sending, news).first().copied(),
+            "it has not confirmed the last request",
+            took,
+        );
+    }
+
     /// Records a request with these `news` that has failed after the time `took`.
     pub(super) fn on_failure(&mut self, sending: &Sending, news: &[Notice], sent: &Sent, took: Duration) {
         if let Some(page) = pages(sending, news).first() {
             self.is_page_invalid = sent.outcome.is_invalid();
             keep_back(
                 sending,
-                page,
+                Some(page),
                 &format!("it fails at {}: {}", sending.node.id(), sent.reason),
                 took,
             );
@@ -84,8 +94,8 @@ fn pages<'a>(sending: &Sending, notices: &'a [Notice]) -> Vec<&'a str> {
     new.map(|notice| notice.incident.id.as_str()).collect()
 }
 
-fn keep_back(sending: &Sending, page: &str, reason: &str, waited: Duration) {
-    let (page, reason) = (Some(page.to_owned()), reason.to_owned());
+fn keep_back(sending: &Sending, page: Option<&str>, reason: &str, waited: Duration) {
+    let (page, reason) = (page.map(str::to_owned), reason.to_owned());
     let waiting = match read(sending) {
         Some(earlier) => Waiting { reason, ..earlier },
         None => Waiting {

@@ -17,6 +17,7 @@ use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
 
 pub(crate) use self::alertmanager::add_labels;
 use self::chat::{Row, SLACK};
+pub(crate) use self::mail::id_of;
 pub(crate) use self::story::with_stories;
 use crate::rules::incident::{Event, Notice};
 use crate::rules::pace::Outcome;
@@ -98,7 +99,7 @@ impl Request {
     }
 }
 
-/// Adds to the notices of one request what a mail needs. `id` is random.
+/// Adds to the notices of one request what a mail needs. `id` is that of the mail.
 pub(crate) fn prepare(routed: &Routed, notices: &mut [Notice], id: u128) {
     if is_mail(routed) {
         mail::begin_threads(notices, id);

@@ -315,6 +315,26 @@ async fn a_test_is_accepted_and_a_refusal_shows_no_token() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pages_and_tests_follow_a_group_of_telegram_to_its_new_id() {
+    let stage = Stage::start().await;
+    let upgraded = Behaviour::Judge(|request, _| match request.json()["chat_id"] == "-1004000000002" {
+        true => (200, r#"{"ok":true}"#.into()),
+        false => (
+            400,
+            r#"{"ok":false,"parameters":{"migrate_to_chat_id":-1004000000002}}"#.into(),
+        ),
+    });
+    stage.network.behave("telegram", upgraded);
+    for service in ["db", "shop"] {
+        stage.fail(service, "h", "error", "it fails");
+        sleep(Duration::from_secs(5)).await;
+    }
+    let statuses = stage.network.received("telegram").into_iter().map(|one| one.status);
+    assert_eq!(Vec::from_iter(statuses), [400, 200, 200]);
+    assert!(stage.endpoints.test(&"telegram".parse().unwrap()).await.unwrap().ok);
+}
+
+#[tokio::test(start_paused = true)]
 async fn mail_goes_only_to_an_allowed_address_and_does_not_wait_for_ever() {
     let stage = Stage::start().await;
     // A server for HTTP never greets.

@@ -9,6 +9,7 @@ mod verifier;
 
 mod changes;
 mod chats;
+mod mail;
 mod on_call;
 mod pages;
 mod proxies;

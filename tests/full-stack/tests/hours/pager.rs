@@ -97,8 +97,12 @@ impl Uplink {
             }
             if line.starts_with("GET ") {
                 self.pager.lock().heartbeats.push(self.host);
-                let status = if line.starts_with("GET /up?ping= ") { 200 } else { 404 };
-                let answer = format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n");
+                let (status, text) = match line.split(' ').nth(1) {
+                    Some("/up?ping=") => (200, "OK"),
+                    Some("/deleted") => (200, "OK (not found)"),
+                    _ => (404, ""),
+                };
+                let answer = format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{text}", text.len());
                 return connection.write_all(answer.as_bytes()).await;
             }
             if let Some(length) = line.to_lowercase().strip_prefix("content-length:") {

@@ -7,11 +7,12 @@ use bellwether_text::shortened;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
 use lettre::{Address, Message};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::{Rate, page};
 use crate::rules::endpoint::Channel;
-use crate::rules::incident::{Notice, Thread};
+use crate::rules::incident::{Event, Notice, Thread};
 
 /// Exchange Online takes 30 mails in a minute. A few incidents have a thread each; more would have to wait too long for that.
 pub(super) const RATE: Rate = Rate {
@@ -22,6 +23,30 @@ pub(super) const RATE: Rate = Rate {
 const TEXT_BYTES: usize = 64_000;
 /// Longest part of a subject that comes from an alert.
 const SUBJECT_BYTES: usize = 200;
+
+/// The id of the mail with these notices. It is the same for each try at any node, so that mailboxes recognise a copy. `version`
+/// changes whenever the service has accepted a notice about the incident with an id.
+pub(crate) fn id_of(endpoint: &str, notices: &[Notice], version: impl Fn(&str) -> Option<u64>) -> u128 {
+    let mut digest = Sha256::new_with_prefix(endpoint);
+    for notice @ Notice { event, incident } in notices {
+        // A failed end changes the version, too. The thread tells the ends of one id apart.
+        let version = version(&incident.id).filter(|_| *event != Event::Resolve);
+        // The words of a page may follow a figure between two tries. An update with other words is news.
+        let news = (*event == Event::Trigger && !notice.is_page()).then_some(incident);
+        let known = (
+            &incident.id,
+            &incident.key,
+            incident.raised_at,
+            incident.severity,
+            incident.thread(),
+        );
+        digest.update(json!([notice.name(), known, version, news]).to_string());
+    }
+    digest
+        .finalize()
+        .first_chunk()
+        .map_or(0, |bytes| u128::from_be_bytes(*bytes))
+}
 
 /// Notes in the new incidents that the mail with this `id` opens them.
 pub(super) fn begin_threads(notices: &mut [Notice], id: u128) {

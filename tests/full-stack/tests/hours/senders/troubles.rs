@@ -9,6 +9,7 @@ use crate::hosts::id;
 use crate::outages::{Fault, Outage};
 
 const FAILING: &str = "endpoint_failing:duty";
+const NEVER_CALLED: &str = "endpoint_failing:heartbeat:n3";
 
 impl Scene {
     /// Whether all running nodes list an alert.
@@ -88,30 +89,54 @@ fn a_page_that_all_nodes_are_refused_is_one_problem_and_the_sender_stops_changin
 }
 
 #[test]
-fn a_pause_that_keeps_a_page_back_is_a_problem_and_stops_the_heartbeat() {
+fn a_pause_stops_the_heartbeat_and_is_a_problem_if_it_keeps_a_page_back() {
     play(2, "pagerduty", async |scene| {
         scene.set_heartbeat("/up?ping=");
         scene.switch(Switch::Paused { until: None }).await;
         scene.within(10).await;
-        assert_eq!((scene.heartbeats().await, scene.lists(FAILING)), (vec![1, 2], false));
+        assert_eq!((scene.heartbeats().await, scene.lists(FAILING)), (vec![], false));
         scene.raise("a");
         assert_eq!((scene.within(50).await.len(), scene.lists(FAILING)), (0, true));
         assert!(scene.heartbeats().await.is_empty());
         scene.switch(Switch::Active).await;
         assert_eq!((scene.within(10).await.len(), scene.lists(FAILING)), (1, false));
-        assert_eq!(scene.heartbeats().await, [1, 2]);
+        assert_eq!(scene.heartbeats().await, [1]);
     });
 }
 
 #[test]
-fn a_heartbeat_that_is_refused_is_a_warning() {
-    play(1, "pagerduty", async |scene| {
-        for (path, fails) in [("/typo", true), ("/up?ping=", false)] {
-            scene.set_heartbeat(path);
-            assert!(scene.within(150).await.is_empty());
-            assert_eq!(scene.lists("endpoint_failing:heartbeat:n1"), fails);
-        }
+fn of_the_nodes_with_one_heartbeat_url_one_calls_that_can_page_and_reach_it() {
+    play(4, "pagerduty", async |scene| {
+        scene.set_heartbeat("/up?ping=");
+        assert_eq!(scene.heartbeats().await, [1]);
+        scene.fleet.node(1).integration().disable();
+        assert_eq!(scene.heartbeats().await, [2]);
+        scene.pager.lock().outage = Some(Outage::new(Fault::NoWayOut, [1, 3, 4], 900));
+        scene.within(60).await;
+        assert_eq!(scene.heartbeats().await, [3]);
+        scene.within(180).await;
+        assert!(!scene.lists("endpoint_failing:heartbeat:n2"));
+        scene.endpoints.remove(&3).unwrap().stop().await;
+        scene.fleet.terminate(&[3]).await;
+        scene.within(120).await;
+        assert_eq!(scene.heartbeats().await, [4]);
     });
+}
+
+#[test]
+fn a_heartbeat_that_is_refused_or_reaches_no_check_is_one_warning() {
+    for (hosts, wrong) in [(1, "/typo"), (6, "/deleted")] {
+        play(hosts, "pagerduty", async |scene| {
+            for (path, fails) in [(wrong, true), ("/up?ping=", false)] {
+                scene.set_heartbeat(path);
+                assert!(scene.within(150).await.is_empty());
+                let alerts = scene.fleet.node(1).alerts().open().into_iter().map(|alert| alert.key);
+                let alerts = Vec::from_iter(alerts.filter(|key| key.contains("heartbeat")));
+                assert_eq!(alerts, Vec::from_iter(fails.then_some("endpoint_failing:heartbeat:n1")));
+                assert!((1..=5).contains(&scene.heartbeats().await.len()));
+            }
+        });
+    }
 }
 
 #[test]
@@ -134,7 +159,8 @@ fn the_loss_of_the_last_on_call_service_is_a_problem_until_it_is_removed() {
         scene.endpoints[&3].configure(Default::default());
         scene.set_heartbeat("/up?ping=");
         scene.within(10).await;
-        assert_eq!(scene.heartbeats().await, [1, 2]);
+        assert_eq!(scene.heartbeats().await, [1]);
+        assert!(!scene.lists(NEVER_CALLED));
         for host in [1, 2] {
             scene.fleet.node(host).retire().await.unwrap();
             scene.endpoints.remove(&host).unwrap().stop().await;
@@ -149,6 +175,7 @@ fn the_loss_of_the_last_on_call_service_is_a_problem_until_it_is_removed() {
             .unwrap();
         scene.within(60).await;
         assert!(!scene.lists(FAILING) && scene.endpoints[&3].list().await.is_empty());
+        assert!(scene.lists(NEVER_CALLED));
     });
 }
 
