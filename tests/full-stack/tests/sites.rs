@@ -373,8 +373,9 @@ impl NarrowPath {
 
 #[test]
 fn a_flood_after_a_quiet_time_fills_the_path_but_not_its_buffer() {
-    // The bound does not hold for every seed: with the seeds 1 and 2, an alert takes 50 and 63 ms beside events.
-    flood_after_a_quiet_time(["", ""], ONE_OF_EACH_LANE.map(|instance| (instance, 3)));
+    flood_after_a_quiet_time(["", ""], ONE_OF_EACH_LANE.map(|instance| (instance, 1)));
+    // Events are acknowledged late, so how far their window overshoots depends on the seed.
+    flood_after_a_quiet_time(["", ""], (2..=20).map(|seed| (Instance::Events, seed)));
 }
 
 #[test]

@@ -26,6 +26,10 @@ const KEPT_FOR: Duration = Duration::from_secs(2);
 /// Wait in a buffer that counts as too long, beyond a quarter of the round trip. On a path of 50 kbit/s, one packet more
 /// than needed fills the whole buffer, and alerts are dropped.
 const LONG_WAIT: Duration = Duration::from_millis(50);
+/// On a path with a longer round trip, the window grows by half in each round instead of doubling. That the path is full shows
+/// only two rounds later, and delayed acknowledgements make a round up to 10 ms longer. So with a round trip of 20 ms, doubling
+/// would put up to 50 ms into the buffer.
+const DOUBLES_UP_TO: Duration = Duration::from_millis(10);
 /// Smallest window in bytes while the path has not been full. QUIC begins with as many (RFC 9002, section 7.2).
 const INITIAL_BYTES: u64 = 14_720;
 
@@ -163,7 +167,9 @@ impl Window {
     fn by_model(&self) -> u64 {
         let ([present, earlier], least) = (self.periods, self.least());
         let delivered = present.delivered.max(earlier.delivered);
+        let is_far = self.shortest.is_some_and(|(shortest, _)| shortest > DOUBLES_UP_TO);
         self.floor.max(match present.load.max(earlier.load) {
+            Load::Light if is_far => INITIAL_BYTES.max(least + delivered + delivered / 2),
             Load::Light => INITIAL_BYTES.max(least + 2 * delivered),
             _ if self.draining_since.is_some() => least.max(delivered / 2),
             Load::Overfull => least.max(delivered),
