@@ -108,7 +108,7 @@ impl<'a> Trouble<'a> {
         }
     }
 
-    /// Whether it goes on as `next`. What was wrong before it began is another trouble.
+    /// Whether it goes on as `next`. What had another key before it began is another trouble.
     pub(crate) fn goes_on_as(&self, next: &Self) -> bool {
         let is_of_mesh = self
             .kind
@@ -118,7 +118,7 @@ impl<'a> Trouble<'a> {
             true => is_absence(next.key) && is_same_place,
             false => (is_same_place || is_of_mesh) && self.prefixes().iter().any(|key| next.keys.contains(&**key)),
         };
-        is_same && next.since >= self.since
+        is_same && (next.since >= self.since || !self.keys.is_disjoint(&next.keys))
     }
 }
 
@@ -180,7 +180,11 @@ mod tests {
                 Trouble::new(key, context, vec![host], Timestamp::from_millis(millis))
             };
             assert_eq!(trouble(old, 1).goes_on_as(&trouble(next, 2)), expected, "{old}, {next}");
-            assert!(!trouble(old, 1).goes_on_as(&trouble(next, 0)), "{old}, {next}");
+            assert_eq!(
+                trouble(old, 1).goes_on_as(&trouble(next, 0)),
+                old == next,
+                "{old}, {next}"
+            );
         }
     }
 }

@@ -131,15 +131,28 @@ impl Difference {
         let failing =
             Vec::from_iter(failing.filter(|node| is_named(node) || (to.verdict)(alert, node) == Verdict::Page));
         let mut has_called = false;
+        let first_calling = open
+            .iter()
+            .map(|(_, one)| *one)
+            .find(|one| one.acknowledged_by.is_none());
         for &(node, incident) in &open {
             if node.has_recovered && (to.is_per_host || failing.is_empty()) {
                 self.recovered.insert(incident.id.clone(), incident.clone());
                 continue;
             }
+            let is_calling = incident.acknowledged_by.is_none();
+            // Both sides of a cut may have opened an incident for a service. The second ends once the first names all hosts.
+            let may_merge = is_joint && is_calling && alert.state == AlertState::Open;
+            if let Some(first) = first_calling.filter(|first| may_merge && first.id != incident.id) {
+                let named = HashSet::<&str>::from_iter(first.failing_nodes());
+                if !failing.iter().all(|node| named.contains(node.node.as_str())) {
+                    self.current.insert(incident.id.clone());
+                }
+                continue;
+            }
             self.current.insert(incident.id.clone());
             // Of several alerts with one incident, the latest says where the problem is.
             self.updates.remove(&incident.id);
-            let is_calling = incident.acknowledged_by.is_none();
             has_called |= is_joint && is_calling;
             if alert.state == AlertState::Acknowledged && is_calling {
                 self.notices.push(acknowledged(alert, incident));
@@ -276,6 +289,18 @@ mod tests {
         assert_eq!(
             (joint.known.len(), &*joint.known[0].title),
             (1, "db fails on a, and also fails on b")
+        );
+    }
+
+    #[test]
+    fn the_incidents_that_both_sides_of_a_cut_have_opened_for_a_service_become_one() {
+        let (mut service, mut other_side) = (Service::new(false), Service::new(false));
+        other_side.alert.alert_id = "2".to_owned();
+        assert_eq!([service.told("ab"), other_side.told("c")], ["trigger ab", "trigger c"]);
+        service.known.append(&mut other_side.known);
+        assert_eq!(
+            ["abc"; 3].map(|hosts| service.told(hosts)),
+            ["update abc", "resolve c", ""]
         );
     }
 
