@@ -3,6 +3,7 @@
 //! record in one of their own; then both are read.
 
 mod fields;
+mod head;
 mod levels;
 mod times;
 
@@ -15,11 +16,15 @@ use serde::{Deserialize, Serialize};
 use self::fields::{Form, Meaning};
 
 /// Raise it when a record gets another level, time or service than before: stored summaries of records then no longer apply.
-pub const READER_VERSION: u8 = 1;
+pub const READER_VERSION: u8 = 2;
 /// The service of a record of OpenTelemetry that names none.
 pub const UNKNOWN_SERVICE: &str = "unknown_service";
 /// The field in the `metadata` of a log entry which says that its level is only a default.
 pub const LEVEL_ABSENT: &str = "level_absent";
+/// The field in the `metadata` of a journal's record with the level of the traceback to which the line belongs.
+pub const TRACEBACK_LEVEL: &str = "traceback_level";
+/// The field beside [`TRACEBACK_LEVEL`] which says that the line is not the first of its error.
+pub const CONTINUATION: &str = "continuation";
 /// First level of the topics `logs:{service}:{level}`.
 pub(crate) const LOGS: &str = "logs";
 /// Wrappings that are taken off, such as that of a collector around that of Docker.
@@ -45,6 +50,9 @@ pub struct LogRecord {
     /// Set by a search: the field that has matched, as `name=value`, if text and program do not show the match.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matched: Option<String>,
+    /// Whether it is a further line of an error, such as a frame of a traceback. It has the level of that error.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continues: bool,
     /// Whether the text is the whole payload.
     #[serde(skip)]
     pub is_whole: bool,
@@ -101,6 +109,9 @@ impl LogRecord {
         } else if !record.is_whole && wrappings > 0 && (takes_level || is_journal || record.has_unknown_service()) {
             record.read_wrapped(takes_level, wrappings - 1);
         }
+        if is_journal && found.traceback_level.is_some() {
+            (record.level, record.continues) = (found.traceback_level, found.is_continuation);
+        }
         if let Some(cause) = found
             .cause
             .value()
@@ -116,8 +127,14 @@ impl LogRecord {
         self.program = self.program.take().or_else(|| tag.map(str::to_owned));
         self.time = self.time.or_else(|| times::in_line(&self.text));
         if takes_level {
-            let said = said.and_then(|said| Self::read_layer(said, None, wrappings.checked_sub(1)?).0.level);
-            self.level = said.or_else(|| levels::in_line(&self.text)).or(self.level);
+            let said = said.or_else(|| container_line(&self.text));
+            let (prefix, said) = self.text.split_at(self.text.len() - said.map_or(0, str::len));
+            let of_said = || match wrappings.checked_sub(1) {
+                Some(wrappings) if !said.is_empty() => Self::read_layer(said, None, wrappings).0.level,
+                _ => head::level_of(said),
+            };
+            // What looks like the host of a syslog line may be the level of another logger.
+            self.level = head::level_of(prefix).or_else(of_said).or(self.level);
         }
     }
 
@@ -219,6 +236,9 @@ struct Found {
     is_printed: bool,
     is_of_container: bool,
     is_level_absent: bool,
+    is_of_mongodb: bool,
+    traceback_level: Option<Severity>,
+    is_continuation: bool,
 }
 
 impl Found {
@@ -236,6 +256,11 @@ impl Found {
                 self.take(Meaning::Time(0), value);
                 self.level.offer(u8::MAX, || Some(Severity::Info));
             }
+            Meaning::MongoTime => {
+                self.take(Meaning::Time(4), value);
+                self.is_of_mongodb = true;
+            }
+            Meaning::MongoLevel if self.is_of_mongodb => self.level.offer(0, || levels::of_letter(value)),
             Meaning::Program(rank) => {
                 let is_unknown = value.starts_with(UNKNOWN_SERVICE);
                 let rank = if is_unknown {
@@ -255,7 +280,9 @@ impl Found {
             }
             Meaning::Transport => self.is_printed = value == "stdout",
             Meaning::LevelAbsent => self.is_level_absent = value == "true",
-            Meaning::Unit(_) | Meaning::Id | Meaning::Other => {}
+            Meaning::TracebackLevel => self.traceback_level = Severity::from_word(value),
+            Meaning::Continuation => self.is_continuation = value == "true",
+            Meaning::Unit(_) | Meaning::MongoLevel | Meaning::Id | Meaning::Other => {}
         }
     }
 
@@ -349,7 +376,14 @@ fn syslog_line(line: &str) -> Option<(&str, &str)> {
     let (_host, rest) = after_time.split_once(' ')?;
     let (tag, text) = rest.split_once(' ')?;
     let program = tag.strip_suffix(':')?.split('[').next()?;
-    (!program.is_empty() && levels::in_line(program).is_none()).then_some((program, text))
+    (!program.is_empty() && head::level_of(program).is_none()).then_some((program, text))
+}
+
+/// The text in a line of a file of containerd or CRI-O: `2026-12-23T03:00:00.123456789Z stderr F no disk`.
+fn container_line(line: &str) -> Option<&str> {
+    let after_time = line.strip_prefix('2')?.split_once(' ')?.1;
+    let (stream, text) = after_time.split_at_checked("stdout F ".len())?;
+    matches!(stream, "stdout F " | "stderr F " | "stdout P " | "stderr P ").then_some(text)
 }
 
 fn unit_name(unit: &str) -> &str {

@@ -29,6 +29,14 @@ pub(super) enum Meaning {
     Time(u8),
     /// The time in the compact form of Serilog, which leaves out the level `Information`.
     SerilogTime,
+    /// The time of MongoDB, which precedes its level.
+    MongoTime,
+    /// A letter, if the record is of MongoDB.
+    MongoLevel,
+    /// See [`TRACEBACK_LEVEL`](super::TRACEBACK_LEVEL).
+    TracebackLevel,
+    /// See [`CONTINUATION`](super::CONTINUATION).
+    Continuation,
     /// The level in the journal.
     Priority,
     /// How the journal has got the record.
@@ -75,11 +83,15 @@ impl Meaning {
             "PRIORITY" => Self::Priority,
             "levelno" => Self::Level(5, Scale::Python),
             "metadata.level_absent" => Self::LevelAbsent,
+            "metadata.traceback_level" => Self::TracebackLevel,
+            "metadata.continuation" => Self::Continuation,
+            "s" => Self::MongoLevel,
 
             "@t" => Self::SerilogTime,
             "@timestamp" | "timeUnixNano" | "time_unix_nano" | "ISODATE" | "record.time.timestamp" => Self::Time(2),
             "time" | "timestamp" | "Timestamp" | "ts" | "asctime" | "datetime" | "timeMillis" => Self::Time(3),
-            "t" | "t.$date" | "observedTimeUnixNano" => Self::Time(4),
+            "t" | "observedTimeUnixNano" => Self::Time(4),
+            "t.$date" => Self::MongoTime,
             "log_id" => Self::Id,
 
             "service" | "service.name" | "service_name" | "metadata.service" | "metadata.service.name" => {
@@ -101,10 +113,9 @@ impl Meaning {
 
     /// See [`Field::is_routine`](super::Field::is_routine).
     pub(super) fn is_routine(self) -> bool {
-        matches!(
-            self,
-            Self::Level(..) | Self::Priority | Self::LevelAbsent | Self::Time(_) | Self::SerilogTime | Self::Id
-        )
+        let is_time = matches!(self, Self::Time(_) | Self::SerilogTime | Self::MongoTime);
+        let is_mark = matches!(self, Self::LevelAbsent | Self::TracebackLevel | Self::Continuation);
+        is_time || is_mark || matches!(self, Self::Level(..) | Self::Priority | Self::Id)
     }
 }
 

@@ -4,8 +4,8 @@ use bellwether_message::Severity::{self, Critical, Error, Info, Warning};
 
 use crate::severity;
 
-/// Words of a plain line among which its level is looked for: `2026-12-23 03:00:00,123 - shop - ERROR` has six.
-const HEAD_WORDS: usize = 6;
+/// No word for a level is longer.
+const MAX_WORD_BYTES: usize = "informational".len();
 
 /// How the value of a field names a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,51 +35,32 @@ impl Scale {
     }
 }
 
-/// The level of a plain line. It is the first word, or follows a time, and stands out by capitals or brackets. So a
-/// sentence that only mentions an error has no level.
-pub(super) fn in_line(line: &str) -> Option<Severity> {
-    // The console of .NET.
-    match line.split_at_checked(6) {
-        Some(("fail: ", _)) => return Some(Error),
-        Some(("trce: " | "dbug: ", _)) => return Some(Info),
-        Some((word @ ("info: " | "warn: " | "crit: "), _)) => return of_word(word.trim_end_matches([':', ' '])),
-        _ => {}
+/// The level of a word that loggers use, in any case. Words of on-call services, such as `HIGH`, mean something else in a log.
+pub(super) fn of_word(word: &str) -> Option<Severity> {
+    // OpenTelemetry also has `ERROR2`, Apache `trace8`, and PostgreSQL `DEBUG1`.
+    let word = word.strip_suffix(|last| matches!(last, '1'..='8')).unwrap_or(word);
+    let mut buffer = [0; MAX_WORD_BYTES];
+    let lower = buffer.get_mut(..word.len())?;
+    lower.copy_from_slice(word.as_bytes());
+    lower.make_ascii_lowercase();
+    match str::from_utf8(lower).ok()? {
+        "information" | "informational" | "inf" | "verbose" | "vrb" | "fine" | "finer" | "finest" => Some(Info),
+        "dbg" | "dbug" | "debu" | "trc" | "trce" | "trac" => Some(Info),
+        "wrn" => Some(Warning),
+        "severe" | "eror" | "erro" | "dpanic" => Some(Error),
+        "ftl" | "fata" | "pani" => Some(Critical),
+        "low" | "medium" | "high" => None,
+        word => Severity::from_word(word),
     }
-    let has_time = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit());
-    let mut head = line.split_whitespace().take(if has_time { HEAD_WORDS } else { 1 });
-    // structlog pads the word within its brackets.
-    let is_padded = |word: &str| {
-        line.split_once(word)
-            .is_some_and(|(_, rest)| rest.trim_start().starts_with(']'))
-    };
-    head.find_map(|word| {
-        match (word.strip_prefix('[')).and_then(|rest| rest.strip_suffix(']').or(is_padded(word).then_some(rest))) {
-            Some(word) => of_word(word),
-            None => {
-                let parts = word.split(['[', ']', ':', '.', '|']);
-                // Celery writes `ERROR/MainProcess]`.
-                let parts = parts.chain(
-                    word.split_once('/')
-                        .filter(|_| word.ends_with(']'))
-                        .map(|(level, _)| level),
-                );
-                parts
-                    .filter(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_uppercase()))
-                    .find_map(of_word)
-            }
-        }
-    })
 }
 
-/// The level of a word that loggers use. Words of on-call services, such as `HIGH`, mean something else in a log.
-fn of_word(word: &str) -> Option<Severity> {
-    // OpenTelemetry also has `ERROR2` to `ERROR4`.
-    match &*word.trim_end_matches(['2', '3', '4']).to_ascii_lowercase() {
-        "information" | "informational" | "inf" | "dbg" | "verbose" | "vrb" | "fine" | "finer" | "finest" => Some(Info),
-        "wrn" => Some(Warning),
-        "severe" | "eror" | "dpanic" => Some(Error),
-        "ftl" => Some(Critical),
-        "low" | "medium" | "high" | "p1" | "p5" => None,
-        word => Severity::from_word(word),
+/// The level of a single letter, as Kubernetes, Ruby and MongoDB write it.
+pub(super) fn of_letter(letter: &str) -> Option<Severity> {
+    match letter {
+        "D" | "D1" | "D2" | "D3" | "D4" | "D5" | "I" => Some(Info),
+        "W" => Some(Warning),
+        "E" => Some(Error),
+        "F" => Some(Critical),
+        _ => None,
     }
 }

@@ -22,6 +22,37 @@ fn text_level_and_program_are_found_in_the_usual_forms() {
 }
 
 #[test]
+fn the_level_of_common_programs_is_read_alone_in_a_container_and_in_its_file() {
+    for row in include_str!("heads.txt").lines().skip(1) {
+        let [program, level, line] = Vec::from_iter(row.splitn(3, " | "))[..] else {
+            panic!("{row}")
+        };
+        let line = line.replace("\\t", "\t");
+        let in_file = format!("2027-01-05T09:12:01.402311512Z stderr F {line}");
+        let on_stderr = json!({"MESSAGE": line, "PRIORITY": "3", "CONTAINER_NAME": "c"}).to_string();
+        let collected = json!({"log": in_file}).to_string();
+        for (payload, default) in [(line, "-"), (in_file, "-"), (collected, "-"), (on_stderr, "error")] {
+            let found = LogRecord::read("app", payload.as_bytes()).level;
+            let expected = if level == "-" { default } else { level };
+            assert_eq!(found.map_or("-", Severity::name), expected, "{program}: {payload}");
+        }
+    }
+}
+
+#[test]
+fn only_a_record_of_the_journal_takes_the_level_of_its_traceback() {
+    let metadata = json!({TRACEBACK_LEVEL: "critical", CONTINUATION: true});
+    for (field, expected) in [
+        ("PRIORITY", (Severity::Critical, true)),
+        ("level", (Severity::Info, false)),
+    ] {
+        let payload = json!({field: "6", "MESSAGE": "a", "metadata": metadata}).to_string();
+        let record = LogRecord::read("app", payload.as_bytes());
+        assert_eq!((record.level.unwrap(), record.continues), expected);
+    }
+}
+
+#[test]
 fn a_byte_of_latin_1_hides_nothing() {
     let record = LogRecord::read(
         "app",

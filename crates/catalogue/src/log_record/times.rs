@@ -4,7 +4,7 @@ use bellwether_message::Timestamp;
 
 /// The year 2001. A smaller number is a duration, and an earlier time is of a clock that was never set.
 const EARLIEST: Timestamp = Timestamp::from_millis(1_000_000_000_000);
-const MONTHS: [&str; 12] = [
+pub(super) const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
 

@@ -60,7 +60,8 @@ list_routes! {
     /// Message = {id: text (events/a/1767225600000/1), instance: Instance, topic event originating_node reporting_node
     ///   content_type reply_to? payload_base64?: text, correlation_id causation_id: text|null, timestamp: time,
     ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any, record?: LogRecord}
-    /// LogRecord = {text: text, level: Severity|null, program: text|null, time?: time, matched?: text}
+    /// LogRecord = {text: text, level: Severity|null, program: text|null, time?: time, matched?: text,
+    ///   continues?: boolean}
     GET "/v1/subscribe" subscribe = subscribe,
         errors BadInstance BadPattern MissingPattern TooManyPatterns BadToken Stopping;
 }

@@ -1,0 +1,159 @@
+//! Finds the level in the head of a plain line: in what a logger writes before the message.
+//!
+//! A head has a time, ids, names, and groups in brackets. Its level stands out by capitals, brackets, tabs or a colon. The head
+//! ends at a quote, a path or a sentence, so a request for `/error`, or a text that mentions an error, has no level.
+
+use bellwether_message::Severity::{self, Error, Info, Warning};
+
+use super::levels::{of_letter, of_word};
+use super::times::MONTHS;
+
+/// Bytes of a line that are looked at.
+const HEAD_BYTES: usize = 160;
+/// Plain words between a time and a level, such as the names of a host and a logger. Further words are a sentence.
+const MAX_NAMES: u8 = 2;
+const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
+
+/// The level that a plain line states.
+pub(super) fn level_of(line: &str) -> Option<Severity> {
+    let head = line.get(..line.floor_char_boundary(HEAD_BYTES))?;
+    let (bytes, mut seen, mut at) = (head.as_bytes(), Seen::default(), 0);
+    while let Some(&byte) = bytes.get(at) {
+        let length = bytes.get(at..)?.iter().take_while(|byte| !is_separator(**byte)).count();
+        match byte {
+            b'"' | b'\'' | b'`' => return None,
+            b'/' if seen.brackets == 0 => return None,
+            b'[' | b'<' | b'(' | b'{' => seen.brackets += 1,
+            b']' | b'>' | b')' | b'}' => seen.brackets = seen.brackets.saturating_sub(1),
+            _ if length == 0 => {}
+            _ => {
+                let word = Word {
+                    before: head.get(..at)?,
+                    text: head.get(at..at + length)?,
+                    after: line.get(at + length..)?,
+                };
+                if let Some(level) = word.level(&seen) {
+                    return Some(level);
+                }
+                seen.pass(&word)?;
+            }
+        }
+        at += length.max(1);
+    }
+    None
+}
+
+fn is_separator(byte: u8) -> bool {
+    matches!(
+        byte,
+        b' ' | b'\t' | b':' | b',' | b'|' | b'"' | b'[' | b']' | b'<' | b'>' | b'(' | b')' | b'{' | b'}' | b'\n'
+    )
+}
+
+/// What precedes a word.
+#[derive(Default)]
+struct Seen {
+    /// Brackets that are open.
+    brackets: u8,
+    has_time: bool,
+    /// Plain words outside of brackets.
+    names: u8,
+    /// PHP names itself, and then the level: `PHP Parse error:`.
+    is_of_php: bool,
+}
+
+impl Seen {
+    /// Takes a word that is no level. Returns `None` if the head has ended.
+    fn pass(&mut self, Word { text, after, .. }: &Word<'_>) -> Option<()> {
+        let is_address = || text.bytes().filter(|byte| *byte == b'.').count() == 3;
+        if text.starts_with(|first: char| first.is_ascii_digit()) && !is_address() {
+            self.has_time = true;
+        } else if *text == "PHP" {
+            (self.has_time, self.is_of_php) = (true, true);
+        } else if self.brackets > 0 || MONTHS.contains(text) || DAYS.contains(text) {
+            // Any word may be part of a group, or of a date.
+        } else if !self.has_time {
+            // Only the name of a program: `nginx: [emerg]`.
+            self.names += 1;
+            return (self.names == 1 && after.starts_with(": [")).then_some(());
+        } else if text.bytes().all(|byte| byte.is_ascii_alphabetic()) && !is_in_capitals(text) {
+            self.names += 1;
+        }
+        (self.names <= MAX_NAMES).then_some(())
+    }
+}
+
+/// The text between two separators, and the line on both sides of it.
+struct Word<'a> {
+    before: &'a str,
+    text: &'a str,
+    after: &'a str,
+}
+
+impl Word<'_> {
+    fn level(&self, seen: &Seen) -> Option<Severity> {
+        let Self { before, text, after } = *self;
+        match text.as_bytes().first()? {
+            b'0'..=b'9' => return None,
+            b'.' | b'-' | b'*' | b'#' if text.len() == 1 => return self.sign_of_redis(),
+            _ => {}
+        }
+        // Monolog writes `shop.ERROR:`, and Celery `[…: ERROR/MainProcess]`.
+        let name = match seen.brackets {
+            0 => text
+                .rsplit('.')
+                .next()
+                .filter(|name| is_in_capitals(name) && !text.contains(['/', '='])),
+            _ => text.split('/').next(),
+        };
+        let name = name.unwrap_or(text);
+        let is_enclosed = seen.brackets > 0
+            && before.trim_end().ends_with(['[', '<', ':'])
+            && after.trim_ascii_start().starts_with([']', '>'])
+            || before.ends_with('\t') && after.starts_with('\t');
+        // An indented `error: …` is a field, and `alert: …` is about something else.
+        let is_label = after.starts_with(": ")
+            && name != "alert"
+            && (before.is_empty() || seen.has_time && seen.names == 0 && seen.brackets == 0);
+        let is_of_php = seen.is_of_php && (after.starts_with(':') || name == "Fatal");
+        match name {
+            // Of PostgreSQL, NestJS, MySQL and .NET. In other places, these words are no levels.
+            "LOG" | "DETAIL" | "HINT" | "STATEMENT" | "CONTEXT" | "QUERY" if after.starts_with(':') => Some(Info),
+            "LOG" if after.starts_with(" [") => Some(Info),
+            "Note" | "System" if is_enclosed => Some(Info),
+            "fail" if is_label => Some(Error),
+            _ if is_enclosed || is_label || is_of_php || is_in_capitals(name) => {
+                of_word(name).or_else(|| self.letter())
+            }
+            _ => None,
+        }
+    }
+
+    /// A letter before a time (`E1230 03:00:00`, `E, [2026-…`), or after it (`…Z E!`, `…+00:00 E STORAGE`).
+    fn letter(&self) -> Option<Severity> {
+        let (letter, rest) = self.text.split_at_checked(1)?;
+        let has_time = |text: &str| {
+            let first = text.trim_start_matches([',', ' ', '[']).as_bytes();
+            matches!(first, [b'0'..=b'9', _, b':', ..] | [b'2', _, _, _, b'-', ..])
+        };
+        let is_level = match self.before {
+            "" | "[" => rest.bytes().all(|byte| byte.is_ascii_digit()) && has_time(self.after),
+            before => matches!(rest, "" | "!") && has_time(before) && !before.trim_end().contains(' '),
+        };
+        of_letter(letter).filter(|_| is_level)
+    }
+
+    /// `7:M 30 Dec 2026 03:00:00.123 # …`
+    fn sign_of_redis(&self) -> Option<Severity> {
+        let role = self.before.trim_start_matches(|digit: char| digit.is_ascii_digit());
+        matches!(role.as_bytes(), [b':', b'M' | b'S' | b'C' | b'X', b' ', ..]).then_some(if self.text == "#" {
+            Warning
+        } else {
+            Info
+        })
+    }
+}
+
+fn is_in_capitals(word: &str) -> bool {
+    !word.bytes().any(|byte| byte.is_ascii_lowercase())
+}
