@@ -32,7 +32,8 @@ struct Counted {
 
 impl LogErrors {
     pub(crate) fn on_record(&mut self, record: &LogRecord, arrival: Timestamp) {
-        let is_error = record.level >= Some(Severity::Error) && arrival.since(record.own_time(arrival)) < OLD_AFTER;
+        let begins_error = record.level >= Some(Severity::Error) && !record.continues;
+        let is_error = begins_error && arrival.since(record.own_time(arrival)) < OLD_AFTER;
         let program = record.program.as_deref().filter(|name| !name.is_empty());
         let mut name = shortened(program.unwrap_or(UNKNOWN_SERVICE), MAX_SERVICE_BYTES);
         if self.services.len() >= MAX_SERVICES && !self.services.contains_key(name) {

@@ -191,6 +191,10 @@ fn errors_are_counted_for_each_service_and_a_quiet_minute_has_zeros() {
             "app",
             r#"{"level":"error","service":"db","msg":"old","time":"2020-01-01T00:00:00Z"}"#,
         ),
+        (
+            "journal",
+            r#"{"MESSAGE":" at pay","PRIORITY":"6","UNIT":"shop","metadata":{"continuation":true,"traceback_level":"error"}}"#,
+        ),
         ("app", "level=error msg=failed"),
     ] {
         errors.on_record(&LogRecord::read(topic, line.as_bytes()), AT);

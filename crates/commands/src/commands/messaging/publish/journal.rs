@@ -2,6 +2,7 @@
 
 mod cursor_file;
 mod record;
+mod tracebacks;
 
 use std::pin::pin;
 use std::process::Stdio;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::cursor_file::CursorFile;
 use self::record::{Record, boot_of, lasting_part, shortened};
+use self::tracebacks::Tracebacks;
 use super::lasting::{Patience, Sender, report_absences};
 use super::tally::{LineError, Tally};
 use super::{PendingBatch, Publish};
@@ -28,6 +30,8 @@ use crate::systemd::Systemd;
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Time for which a record waits for further ones. `journalctl` writes them one by one, and a request costs more than a record.
 const COLLECT_FOR: Duration = Duration::from_millis(50);
+/// In systemd 250 to 252, as in RHEL 9, `--follow` implies `--boot`, which `--merge` refuses. This option undoes that if it follows.
+const ALL_BOOTS: &str = "--boot=all";
 
 /// Publishes records until a signal arrives.
 pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), Failure> {
@@ -44,8 +48,11 @@ pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), F
         start = None;
     }
     // Without `--all`, fields beyond 4 KiB are `null`.
-    let (_journalctl, lines) = read(start, &["--follow", "--no-tail", "--all"])
-        .context("cannot run `journalctl`, which comes with systemd")?;
+    let mut arguments = vec!["--follow", "--no-tail", "--all"];
+    if start.is_some() && knows_all_boots().await {
+        arguments.push(ALL_BOOTS);
+    }
+    let (_journalctl, lines) = read(start, &arguments).context("cannot run `journalctl`, which comes with systemd")?;
     let mut shipper = Shipper {
         options,
         template,
@@ -53,6 +60,7 @@ pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), F
         lines,
         expected_first: start.map(str::to_owned),
         cursor,
+        tracebacks: Tracebacks::default(),
         tally: Tally::default(),
     };
     let watcher = options.node.client()?;
@@ -63,6 +71,13 @@ pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), F
     outcome
         .and(shipper.cursor.save())
         .and(shipper.tally.print(options.node.format()))
+}
+
+/// Whether `journalctl` takes [`ALL_BOOTS`]. Before systemd 242, as in RHEL 8 and Debian 10, it neither takes nor needs it.
+async fn knows_all_boots() -> bool {
+    let mut probe = journalctl(&[ALL_BOOTS, "--lines=0"]);
+    let status = probe.stdout(Stdio::null()).stderr(Stdio::null()).status().await;
+    status.is_ok_and(|status| status.success())
 }
 
 /// Whether reading from a cursor brings all new records. If the journal no longer has its record, `journalctl` seeks the time
@@ -83,15 +98,15 @@ async fn is_usable(cursor: &str) -> bool {
 async fn first_record(cursor: Option<&str>, matches: &[&str]) -> Option<String> {
     let (_journalctl, mut lines) = read(cursor, matches).ok()?;
     match lines.next().await.ok()?? {
-        Line::Whole(line) => Record::parse(&line).cursor,
+        Line::Whole(line) => Record::parse(&line, &mut Tracebacks::default()).cursor,
         _ => None,
     }
 }
 
 /// Starts `journalctl` at the record of a cursor, or else at the beginning of this boot.
 fn read(cursor: Option<&str>, arguments: &[&str]) -> std::io::Result<(Child, Lines)> {
-    let mut command = Command::new("journalctl");
-    command.args(arguments).arg("--output=json");
+    let mut command = journalctl(arguments);
+    command.arg("--output=json");
     match cursor {
         // In some versions, `--follow` leaves out earlier boots unless it has `--merge`, and `--after-cursor` skips a record
         // if the record of the cursor is gone.
@@ -99,13 +114,16 @@ fn read(cursor: Option<&str>, arguments: &[&str]) -> std::io::Result<(Child, Lin
         None => command.arg("--boot"),
     };
     let (reader, writer) = std::io::pipe()?;
-    command
-        .env("SYSTEMD_COLORS", "0")
-        .env_remove("NOTIFY_SOCKET")
-        .stdin(Stdio::null())
-        .stdout(writer);
+    Ok((command.stdout(writer).spawn()?, Lines::new(reader)))
+}
+
+fn journalctl(arguments: &[&str]) -> Command {
+    let mut command = Command::new("journalctl");
+    command.args(arguments).stdin(Stdio::null());
+    command.env("SYSTEMD_COLORS", "0").env_remove("NOTIFY_SOCKET");
     // In a group of its own, Ctrl-C does not end it before this command knows why.
-    Ok((command.process_group(0).kill_on_drop(true).spawn()?, Lines::new(reader)))
+    command.process_group(0).kill_on_drop(true);
+    command
 }
 
 /// A match that leaves out the journals of other machines, which `--merge` would add.
@@ -122,6 +140,7 @@ struct Shipper<'a> {
     cursor: CursorFile,
     /// Cursor of the last record of the previous run, until the first record is read.
     expected_first: Option<String>,
+    tracebacks: Tracebacks,
     tally: Tally,
 }
 
@@ -194,7 +213,7 @@ impl Shipper<'_> {
             batch.has_long_line = true;
             return None;
         };
-        let record = Record::parse(&line);
+        let record = Record::parse(&line, &mut self.tracebacks);
         match self.expected_first.take_if(|_| record.cursor.is_some()) {
             None => {}
             Some(published) if record.is_at(&published) => return None,

@@ -2,11 +2,16 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
-use bellwether::catalogue::log_record::decoded;
+use bellwether::catalogue::log_record::{CONTINUATION, TRACEBACK_LEVEL, decoded};
 use bellwether_message::ContentType;
 use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
+
+use super::tracebacks::{Printed, Tracebacks};
 
 /// What stays of each field of a record that is too large for the node.
 const SHORT_FIELD_BYTES: usize = 16 * 1024;
@@ -33,6 +38,26 @@ impl<'a> Fields<'a> {
             .iter()
             .find(|(name, _)| *name == wanted)
             .map(|(_, value)| &**value)
+    }
+
+    /// The line, if a unit or a container has printed it. Programs that log to the journal send a traceback as one record.
+    fn printed(&self) -> Option<Printed> {
+        let raw = |name| self.get(name).map(RawValue::get);
+        let container = raw("CONTAINER_ID").or_else(|| raw("CONTAINER_NAME"));
+        if container.is_none() && raw("_TRANSPORT") != Some(r#""stdout""#) {
+            return None;
+        }
+        // The priority tells the standard error of a container from its standard output.
+        let (priority, mut stream) = (raw("PRIORITY"), DefaultHasher::new());
+        let of_unit = ["_STREAM_ID", "_PID", "SYSLOG_IDENTIFIER"].map(raw);
+        (of_unit, container.zip(priority)).hash(&mut stream);
+        let micros = raw("__REALTIME_TIMESTAMP").and_then(|time| time.trim_matches('"').parse().ok());
+        Some(Printed {
+            stream: stream.finish(),
+            at: Duration::from_micros(micros.unwrap_or(0)),
+            has_error_priority: priority == Some(r#""3""#),
+            text: text_of(self.get(MESSAGE)?)?,
+        })
     }
 
     fn to_json(&self) -> Vec<u8> {
@@ -76,7 +101,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn parse(line: &[u8]) -> Self {
+    pub(super) fn parse(line: &[u8], tracebacks: &mut Tracebacks) -> Self {
         let Some(mut fields) = Fields::of(line) else {
             return Self {
                 cursor: None,
@@ -99,6 +124,11 @@ impl Record {
             {
                 *value = Cow::Owned(text);
             }
+        }
+        if let Some(mark) = fields.printed().and_then(|line| tracebacks.mark(&line))
+            && let Ok(metadata) = to_raw_value(&json!({TRACEBACK_LEVEL: mark.level, CONTINUATION: mark.continues}))
+        {
+            fields.0.push(("metadata", Cow::Owned(metadata)));
         }
         Self {
             cursor: fields.get("__CURSOR").and_then(text_of),
@@ -149,9 +179,31 @@ fn text_of(field: &RawValue) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use bellwether::catalogue::log_record::LogRecord;
+    use bellwether_message::Severity::{Error, Info};
+    use serde_json::Value;
 
     use super::*;
+
+    fn parse(line: &[u8]) -> Record {
+        Record::parse(line, &mut Tracebacks::default())
+    }
+
+    #[test]
+    fn only_printed_lines_of_the_same_stream_continue_a_traceback() {
+        let mut tracebacks = Tracebacks::default();
+        for (transport, stream, text, expected) in [
+            ("stdout", "1", "Traceback (most recent call last):", (Error, false)),
+            ("stdout", "2", "  other", (Info, false)),
+            ("syslog", "1", "  other", (Info, false)),
+            ("stdout", "1", "  own", (Error, true)),
+        ] {
+            let line = json!({"_TRANSPORT": transport, "_STREAM_ID": stream, "PRIORITY": "6", "MESSAGE": text});
+            let shipped = Record::parse(line.to_string().as_bytes(), &mut tracebacks);
+            let record = LogRecord::read("journal:a", &shipped.payload);
+            assert_eq!((record.level.unwrap(), record.continues), expected, "{line}");
+        }
+    }
 
     #[test]
     fn a_message_of_bytes_becomes_text_and_other_messages_stay() {
@@ -160,7 +212,7 @@ mod tests {
             (json!(["one", "two"]), json!(["one", "two"])),
             (json!("[1]"), json!("[1]")),
         ] {
-            let record = Record::parse(json!({"__CURSOR": "c", "MESSAGE": given}).to_string().as_bytes());
+            let record = parse(json!({"__CURSOR": "c", "MESSAGE": given}).to_string().as_bytes());
             let payload: Value = serde_json::from_slice(&record.payload).unwrap();
             assert_eq!(payload, json!({"__CURSOR": "c", "MESSAGE": expected}));
         }
@@ -175,11 +227,7 @@ mod tests {
             ("shop", "DEBUG", false),
         ] {
             let line = json!({"_COMM": program, "MESSAGE": format!("2026-01-01T00:00:00.000000Z {level} a: b")});
-            assert_eq!(
-                Record::parse(line.to_string().as_bytes()).is_own_debug_line,
-                expected,
-                "{line}"
-            );
+            assert_eq!(parse(line.to_string().as_bytes()).is_own_debug_line, expected, "{line}");
         }
     }
 
@@ -192,7 +240,7 @@ mod tests {
             (r#"{"B":1,"A":2} x"#, r#"{"B":1,"A":2} x"#),
             (r#"{"B\"":1,"A":2}"#, r#"{"B\"":1,"A":2}"#),
         ] {
-            assert_eq!(Record::parse(line.as_bytes()).payload, expected.as_bytes());
+            assert_eq!(parse(line.as_bytes()).payload, expected.as_bytes());
         }
     }
 }
