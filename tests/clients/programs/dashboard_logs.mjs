@@ -22,6 +22,10 @@ try {
   await expectText(page, '#story', /^Story of a[^]*I\/O error/);
   await page.goBack();
   await expectText(page, '#logs:visible', /^1 line /m);
+  for (const [MESSAGE, continuation] of [['Error: first', false], ['  at second', true], ['  at third', true]]) {
+    await publish(a, 'logging', 'logs:a', { PRIORITY: '6', SYSLOG_IDENTIFIER: 'kernel', MESSAGE, metadata: { traceback_level: 'error', continuation } });
+  }
+  await search({ Search: 'first|second|third' }, /^1 line [^]*first\s+at second\s+at third/m);
   await page.locator('#logs').getByLabel('Period').selectOption('from … until …');
   await page.locator('#logs').getByLabel('Until').fill('2020-01-01T00:00');
   await search({ Search: '' }, /The period is empty/);

@@ -1,6 +1,7 @@
 //! `bellwether logs` in a mesh of processes: with hosts that have died, other zones, earlier releases, and permissions.
 
 use std::ops::Range;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use bellwether_tests::deadline::{eventually, soon, until};
@@ -382,6 +383,7 @@ async fn expect_lines_as_written(a: &Process, b: &Process) {
             ("-g status=50 --until tomorrow", "effect [status=503]"),
             ("-E -g ^(cau|rec)", "cause, recovered"),
             ("-p err -n 1 -C 1", "waiting, effect"),
+            ("-u shop-a,shop-b -p err", "cause, effect"),
         ] {
             finds(node, options, expected).await;
         }
@@ -416,5 +418,55 @@ async fn nodes_that_read_only_the_wrapping_give_the_same_lines() {
             .env_clear()
             .args(["logs", "--node", &b.url(), "-g", "waiting", "-n", "1"]);
         assert_eq!(texts(&Finished::of(&mut of_release).await), "level=info msg=waiting");
+    }
+}
+
+#[tokio::test]
+async fn lines_around_the_matches_of_several_programs_are_in_the_order_of_time() {
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    for (program, text) in [("web", "one"), ("db", "two!"), ("db", "three"), ("web", "four!")] {
+        let line = format!("app={program} msg={text}");
+        a.client().await.publish("logging", "app", line).await;
+    }
+    for options in ["-g ! -C 1", "-g ! -C 1 --arrival"] {
+        finds(&a, options, "one, two!, three, four!").await;
+    }
+}
+
+/// A script stands in for `journalctl`, and refuses the options that these versions of systemd refuse.
+#[tokio::test]
+async fn the_shipper_resumes_with_each_version_of_systemd_and_a_crash_is_found_whole() {
+    let crash = [
+        "ERROR no stock",
+        "Traceback (most recent call last):",
+        "\tpay()",
+        "Declined",
+    ];
+    let record = |(number, text): (usize, &&str)| {
+        let cursor = format!("s=1;b=2;m={number}");
+        json!({"__CURSOR": cursor, "_TRANSPORT": "stdout", "PRIORITY": "6", "MESSAGE": text}).to_string() + "\n"
+    };
+    let journal = [&["shipped", "starting"][..], &crash, &["again"]].concat();
+    for (version, refusal) in [
+        (239, "*--boot=all*) exit 1;;"),
+        (252, "*--follow*--boot=all*) ;; *--follow*--merge*) exit 1;;"),
+    ] {
+        let lab = Lab::default();
+        let a = lab.node("a").start().await;
+        let records = lab.write("records", &String::from_iter(journal.iter().enumerate().map(record)));
+        // When it follows, it ends once the shipper has closed the pipe.
+        let script = format!(
+            "#!/bin/sh\ncase \"$*\" in {refusal} esac\n/bin/cat {records:?}\n\
+             case \"$*\" in *--follow*) while /bin/sleep 1; do echo idle || exit; done;; esac\n"
+        );
+        std::fs::set_permissions(lab.write("journalctl", &script), PermissionsExt::from_mode(0o700)).unwrap();
+        let cursor = lab.write("cursor", "s=1;b=2;m=0\n");
+        let mut shipper = a.command("pub --journal --cursor-file");
+        let _shipper = spawn(shipper.arg(cursor).env("PATH", lab.folder()));
+        let is_shipped = async || a.run("logs").await.stdout.contains("again");
+        eventually(&format!("the journal of systemd {version} is shipped"), is_shipped).await;
+        finds(&a, "-p err", &crash.join(", ").replace('\t', "\\t")).await;
+        finds(&a, "-E ^(shipped|starting)", "starting").await;
     }
 }

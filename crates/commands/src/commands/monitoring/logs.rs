@@ -3,6 +3,7 @@
 mod around;
 mod line;
 mod missing;
+mod order;
 mod search;
 mod sorted;
 
@@ -32,18 +33,19 @@ const LINES_BEFORE_FOLLOWING: u32 = 10;
 #[derive(Debug, Args)]
 #[command(mut_arg("since", |since| since.short('S')), mut_arg("until", |until| until.short('U')))]
 pub(crate) struct Logs {
-    /// Only lines of this host; repeatable
+    /// Only lines of this host; repeatable, or with commas
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     hosts: Vec<NodeId>,
     #[command(flatten)]
     tags: TagOptions,
-    /// Only lines of this service, program, container or systemd unit, such as `shop-*`; repeatable
+    /// Only lines of this service, program, container or systemd unit, such as `shop-*`; repeatable, or with commas
     #[arg(
         long = "service",
         short = 'u',
         alias = "unit",
         short_alias = 't',
-        value_name = "NAME"
+        value_name = "NAME",
+        value_delimiter = ','
     )]
     services: Vec<String>,
     /// Only lines of this severity or a higher one: info, warning, error, critical, or a level of syslog

@@ -5,7 +5,7 @@ import { queryOf } from './address.js';
 import { EventStream } from './event_stream.js';
 import { clock, list } from './format.js';
 import { CAUSES } from './gaps.js';
-import { alertReader, hasText, healthReader, lifeReader, readLog } from './timeline.js';
+import { alertReader, hasText, healthReader, lifeReader, logReader } from './timeline.js';
 
 /**
  * @typedef {import('./timeline.js').Line} Line
@@ -26,7 +26,7 @@ const NAMES = '{names}';
  * @param {import('./address.js').Query} filters
  * @returns {Part}
  */
-export const logsPart = (filters) => ({ name: 'logs', patterns: ['logging/*'], filters: { ...filters, records: 'true', own_time: 'true' }, last: MAX_LINES, read: readLog });
+export const logsPart = (filters) => ({ name: 'logs', patterns: ['logging/*'], filters: { ...filters, records: 'true', own_time: 'true' }, last: MAX_LINES, read: logReader() });
 
 /**
  * @param {{host: string, text?: string, severity?: string}} selection

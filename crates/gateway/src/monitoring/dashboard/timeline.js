@@ -3,7 +3,7 @@
 
 /**
  * @typedef {{id: string, event: string, timestamp: string, originating_node: string, reporting_node: string, payload: any,
- *   record?: {text: string, level: string | null, program: string | null, time?: string, matched?: string}}} Message
+ *   record?: {text: string, level: string | null, program: string | null, time?: string, matched?: string, continues?: boolean}}} Message
  * @typedef {{at: number, kind: string, host: string, node: string, level: string, source: string, words: string, alert?: string}} Line
  *   `host` is its origin, and `node` has published it
  * @typedef {(message: Message) => Line[]} Reader takes the messages of one replay, oldest first
@@ -11,6 +11,8 @@
 
 /** Longer texts are cut; `bellwether logs` prints them whole. */
 const MAX_CHARACTERS = 2000;
+/** A later line of an error gets a row of its own: its first line may not have matched the search. */
+const JOINS_WITHIN_MS = 2000;
 
 const HEALTH_LEVELS = new Map([['healthy', 'good'], ['degraded', 'warning'], ['unknown', 'warning']]);
 const NODE_EVENTS = new Map([
@@ -43,11 +45,26 @@ const line = ({ timestamp, record, originating_node: host, reporting_node: node 
   { at: Date.parse(record?.time ?? timestamp), kind, host, node, level: textOf(level), source: textOf(source), words: textOf(words), alert }
 );
 
-/** @type {Reader} */
-export const readLog = (message) => {
-  const { level, program, text, matched } = message.record ?? {};
-  return [line(message, 'log', { level, source: program, words: matched ? `${text} [${matched}]` : text })];
-};
+/**
+ * Reads logs. The further lines of an error are added to its row, so that a traceback is read from the top.
+ * @returns {Reader}
+ */
+export function logReader() {
+  /** @type {Map<string, Line>} the last error, by host and program */
+  const errors = new Map();
+  return (message) => {
+    const { level, program, text, matched, continues } = message.record ?? {};
+    const read = line(message, 'log', { level, source: program, words: matched ? `${text} [${matched}]` : text });
+    const key = `${read.host} ${read.source}`;
+    const error = errors.get(key);
+    if (continues && error && read.at - error.at < JOINS_WITHIN_MS) {
+      error.words += `\n${read.words}`;
+      return [];
+    }
+    if (level === 'error' || level === 'critical') errors.set(key, read);
+    return [read];
+  };
+}
 
 /**
  * Reads changes of health, and starts: the first message of an epoch tells a start also if no other node has seen it.

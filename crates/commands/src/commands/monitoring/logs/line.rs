@@ -29,6 +29,10 @@ pub(super) struct Line {
     pub(super) text: String,
     /// If not, it is printed only near a match.
     pub(super) is_match: bool,
+    /// Whether it is a further line of an error.
+    pub(super) continues: bool,
+    /// Where it is printed: a time in milliseconds, and a number among the lines of that time.
+    pub(super) place: (i64, u64),
 }
 
 /// The fields of a message's JSON that make a line.
@@ -90,6 +94,8 @@ impl Line {
                 (Format::Text, None) => record.text,
             },
             is_match: true,
+            continues: record.continues,
+            place: (0, 0),
         }
     }
 
@@ -176,6 +182,8 @@ mod tests {
                 level: None,
                 text: text.to_owned(),
                 is_match: true,
+                continues: false,
+                place: (millis, 0),
             }
         }
     }

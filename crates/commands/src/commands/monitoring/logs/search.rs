@@ -14,6 +14,7 @@ use super::Logs;
 use super::around::Around;
 use super::line::{Line, Lines};
 use super::missing::Missing;
+use super::order::Order;
 use super::sorted::Sorted;
 use crate::commands::messaging::subscribe::notice::notice_of;
 use crate::commands::messaging::subscribe::{name_strangers, next_item, print_loss, strangers};
@@ -37,6 +38,10 @@ pub(super) struct Search<'a> {
     /// Whether the node sends all matches, although only the last are wanted.
     counts_here: bool,
     around: Around,
+    /// With `-C`, the retained lines to print. A line before a match is selected only after later lines of other programs.
+    selected: Option<Sorted>,
+    /// Number of lines that were passed to `around`.
+    passed: u64,
     lines: Lines,
     output: Output,
 }
@@ -61,6 +66,8 @@ impl<'a> Search<'a> {
             filters_here: false,
             counts_here: false,
             around: Around::new(options.around.unwrap_or(0).into()),
+            selected: (options.around > Some(0)).then(|| Sorted::new(true)),
+            passed: 0,
             lines: Lines::for_stdout(),
             output: Output::stdout(),
         }
@@ -75,6 +82,7 @@ impl<'a> Search<'a> {
         };
         let last = self.filter.query().last.map_or(u64::MAX, u64::from);
         self.print_held(&mut found.held, found.matches.saturating_sub(last))?;
+        self.print_selected()?;
         self.say(&mut found.missing)?;
         if found.matches == 0 {
             self.explain_no_lines().await;
@@ -113,11 +121,13 @@ impl<'a> Search<'a> {
         // Whether the lines to print are known only at the end.
         let must_hold = self.filter.query().last.is_some() || self.options.around > Some(0) && !self.filters_here;
         let (mut held, mut matches, mut has_warned) = (Sorted::new(sorts), 0, false);
+        let mut order = Order::default();
         while self.options.lines != Some(0)
             && let Some(item) = self.next(&mut subscription).await?
         {
             match item {
-                Next::Line(line) => {
+                Next::Line(mut line) => {
+                    order.place(&mut line);
                     matches += u64::from(line.is_match);
                     if !sorts && !must_hold {
                         self.print(line)?;
@@ -255,13 +265,38 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn print(&mut self, line: Line) -> Result<(), Failure> {
-        self.around
-            .pass(line)
-            .try_for_each(|line| match self.options.output.format {
-                Format::Json => self.output.line(line.text),
-                Format::Text => self.output.line(self.lines.render(&line)),
-            })
+    fn print(&mut self, mut line: Line) -> Result<(), Failure> {
+        self.passed += 1;
+        line.place = (0, self.passed);
+        for line in self.around.pass(line) {
+            match self.selected.as_mut() {
+                None => self.write(line)?,
+                Some(selected) => {
+                    if let Err(err) = selected.push(line) {
+                        print_warnings([format!("cannot sort further lines around matches (TMPDIR): {err}")]);
+                        self.print_selected()?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Further lines are printed as soon as they are selected.
+    fn print_selected(&mut self) -> Result<(), Failure> {
+        let mut lines = self
+            .selected
+            .take()
+            .into_iter()
+            .flat_map(|mut selected| selected.drain());
+        lines.try_for_each(|line| self.write(line.context("cannot read the sorted lines")?))
+    }
+
+    fn write(&mut self, line: Line) -> Result<(), Failure> {
+        match self.options.output.format {
+            Format::Json => self.output.line(line.text),
+            Format::Text => self.output.line(self.lines.render(&line)),
+        }
     }
 
     fn say(&mut self, missing: &mut Missing) -> Result<(), Failure> {

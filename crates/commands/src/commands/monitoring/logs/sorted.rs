@@ -1,4 +1,4 @@
-//! Holds lines until a search has ended, and sorts them by time: a line can arrive days late.
+//! Holds lines until a search has ended, and sorts them by their places: a line can arrive days late.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,7 +9,7 @@ use super::line::Line;
 /// Size of the lines in memory. When full, they are sorted and moved to a temporary file.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Lines of the same time keep their order.
+/// Lines of the same place keep their order.
 pub(super) struct Sorted {
     /// If not set, all lines keep their order.
     by_time: bool,
@@ -70,7 +70,7 @@ impl Sorted {
         std::iter::from_fn(move || {
             for index in unread.by_ref() {
                 if let Some(line) = runs[index].next() {
-                    let time = line.as_ref().ok().filter(|_| by_time).map(|line| line.time);
+                    let time = line.as_ref().ok().filter(|_| by_time).map(|line| line.place);
                     heads.insert((time, index), line);
                 }
             }
@@ -82,7 +82,7 @@ impl Sorted {
 
     fn sort(&mut self) {
         if self.by_time {
-            self.lines.sort_by_key(|line| line.time);
+            self.lines.sort_by_key(|line| line.place);
         }
     }
 }
