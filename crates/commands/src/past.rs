@@ -40,11 +40,14 @@ struct TypedPeriod {
 }
 
 impl TypedPeriod {
-    /// A time of day is the last that has passed. If the period would then end before it begins, it is the nearest that fits
-    /// the other end.
+    /// A time of day is the last that has passed, but after a date or an age it is today, as with `journalctl`. If the period would
+    /// then end before it begins, a time of day is the nearest that fits the other end.
     fn resolve(&self, now: &Zoned) -> Period {
         let [first, last] = [&self.since, &self.until].map(|text| text.as_deref().unwrap_or_default());
         let (mut since, mut until) = (parse_any(first, now), parse_any(last, now));
+        if since.is_some() && at_time_of_day(first, now).is_none() {
+            until = on_date(now.date(), last, now).or(until);
+        }
         if let Some((begin, end)) = since.zip(until).filter(|(begin, end)| end < begin) {
             let [begin, end] = [begin, end].map(|time| in_zone(time, now.time_zone().clone()));
             match next_time_of_day(last, &begin) {
@@ -393,6 +396,9 @@ mod tests {
             ("22:00", "6:00", ["23T21", "24T05"]),
             ("8:00", "10:00", ["24T07", "24T09"]),
             ("10:00", "11:00", ["23T09", "23T10"]),
+            ("yesterday", "10:00", ["22T23", "24T09"]),
+            ("yesterday", "8:00", ["22T23", "24T07"]),
+            ("2d", "10:00", ["22T08", "24T09"]),
             ("1h", "23:00", ["24T07", "24T22"]),
             ("8:00", "2026-12-20 10:00", ["20T07", "20T09"]),
             ("today", "tomorrow", ["23T23", "24T23"]),
