@@ -144,6 +144,7 @@ impl Trends {
                 from: steps.start(),
                 step_s: steps.seconds(),
                 missing: missing.into_iter().collect(),
+                unreached_zones: self.node.mesh().map(Mesh::unreached_zones).unwrap_or_default(),
                 too_old: running.into_iter().collect(),
                 has_withheld: false,
                 is_joining,

@@ -39,6 +39,8 @@ async fn a_stopped_host_is_named_and_its_course_is_found_by_its_tag_unless_it_ha
         )
     };
     patiently("b and c answer", async || hosts().await == ["b", "c"]).await;
+    let of_two = a.ask("metrics depth --host a,c").await;
+    assert_eq!(of_two["series"].as_array().unwrap().len(), 2, "{of_two}");
     assert_eq!((b.terminate().await, c.terminate().await), (0, 0));
     assert_eq!(hosts().await, ["b"]);
     a.run("metrics depth").await.expect(0, &["no answer from b, c"]);

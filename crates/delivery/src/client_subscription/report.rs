@@ -20,7 +20,7 @@ impl Subscribed {
             SubscriptionScope::Zone => Vec::new(),
             _ => node.other_zones(),
         };
-        zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
+        zones.retain(|zone| zone.is_unreached());
         Self {
             report: merge_reports(reports.collect()),
             warning: None,

@@ -26,9 +26,10 @@ list_routes! {
     /// ?since text (24h) - add the courses from this time on, for up to a week: how long ago, or RFC 3339
     /// ?until text (1h) - with `since`: the end of the courses, by default now
     /// ?points 2..2100 - with `since`: the most steps of a course
-    /// 200 {series: Series[], now: time, from?: time, step_s?: count, missing too_old: text[],
+    /// 200 {series: Series[], now: time, from?: time, step_s?: count, missing too_old unreached_zones?: text[],
     ///   withheld? truncated? joining?: boolean} - the series by name and host, the start and length of their steps, the nodes
-    ///   that have not answered or have no series in their version, whether series were left out because the client may not
+    ///   that have not answered or have no series in their version, the zones that this node does not reach,
+    ///   whether series were left out because the client may not
     ///   see them or because they are too many, and whether this node has yet to join its mesh
     /// Series = {name component host topic reporting_node unit: text, labels: {*: text}, value: number|null,
     ///   last_report: time|null, min? mean? max?: (number|null)[]}

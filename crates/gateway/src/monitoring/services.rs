@@ -34,8 +34,9 @@ list_routes! {
     /// ?tags text (role=web) - only hosts with all of these tags, separated by commas
     /// ?hosts text (web-7) - only these hosts, separated by commas
     /// ?brief boolean - count the healthy hosts, and do not list them
-    /// 200 {services: Service[], missing: text[], withheld? joining?: boolean} - the services by name, the nodes that have
-    ///   not answered, whether services that the client may not see were left out, and whether this node has yet to join
+    /// 200 {services: Service[], missing unreached_zones?: text[], withheld? joining?: boolean} - the services by name, the
+    ///   nodes that have not answered, the zones that this node does not reach,
+    ///   whether services that the client may not see were left out, and whether this node has yet to join
     ///   its mesh, and may not know all nodes
     /// Service = {service: text, status: ServiceStatus, healthy degraded unhealthy silent unknown: count,
     ///   hosts: {node reporting_node topic: text, status: ServiceStatus, since last_report: time|null, details?: object,

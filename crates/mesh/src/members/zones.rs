@@ -227,6 +227,12 @@ impl Mesh {
             .collect()
     }
 
+    /// The names of the zones that may run, and from which nothing arrives.
+    pub fn unreached_zones(&self) -> Vec<String> {
+        let unreached = self.other_zones().into_iter().filter(OtherZone::is_unreached);
+        unreached.map(|other| other.zone.to_string()).collect()
+    }
+
     /// Whether messages of another zone arrive.
     pub fn is_zone_up(&self, zone: &ZoneName) -> bool {
         let remote = self

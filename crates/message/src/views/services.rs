@@ -161,6 +161,9 @@ pub struct ServiceList {
     pub services: Vec<Service>,
     /// Nodes that have not answered. Their services are `unknown`, or not listed if no other node has their names.
     pub missing: Vec<NodeId>,
+    /// Zones that the node does not reach. It may know neither their nodes nor their services.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached_zones: Vec<String>,
     /// Whether services were left out because the client may not see them; `withheld` in JSON.
     #[serde(default, rename = "withheld", skip_serializing_if = "std::ops::Not::not")]
     pub has_withheld: bool,

@@ -24,6 +24,9 @@ pub struct SeriesList {
     pub step_s: Option<u64>,
     /// Nodes that have not answered, or cannot read their disk.
     pub missing: Vec<NodeId>,
+    /// Zones that the node does not reach. It may know neither their nodes nor their series.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached_zones: Vec<String>,
     /// Nodes whose version has no series.
     pub too_old: Vec<NodeId>,
     /// Whether series were left out that the client may not see.

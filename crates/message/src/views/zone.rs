@@ -44,6 +44,13 @@ pub struct OtherZone {
 }
 
 impl OtherZone {
+    /// Whether nodes may run there, and nothing arrives from them.
+    pub fn is_unreached(&self) -> bool {
+        !matches!(&*self.state, "up" | "stopped")
+    }
+}
+
+impl OtherZone {
     /// A zone of which only the name is known.
     pub fn new(zone: ZoneName) -> Self {
         Self {

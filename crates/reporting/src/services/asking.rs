@@ -251,6 +251,7 @@ impl Services {
         hosts.values_mut().for_each(|hosts| hosts.retain_mut(&select));
         let mut list = ServiceList::default();
         (list.missing, list.is_joining) = (missing, is_joining);
+        list.unreached_zones = self.node.mesh().map(Mesh::unreached_zones).unwrap_or_default();
         list.services = Vec::from_iter(hosts.into_iter().filter_map(|(name, hosts)| Service::of(name, hosts)));
         for service in list.services.iter_mut().filter(|_| is_brief) {
             service.hosts.retain(|host| host.status != ServiceStatus::Healthy);

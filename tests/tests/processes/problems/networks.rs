@@ -54,6 +54,10 @@ pub(super) async fn two_zones_cannot_meet(mut stage: Stage) {
                 .await
                 .expect(1, &["were not searched: of-b"]);
         }
+        for list in ["services", "metrics"] {
+            let listed = stage.node("a").run(list).await;
+            assert!(listed.stderr.contains("were not searched: of-b"), "{listed:?}");
+        }
         stage.run("a", "logs --host w").await;
         net.heal();
     })

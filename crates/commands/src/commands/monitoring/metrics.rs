@@ -11,6 +11,7 @@ use clap::builder::NonEmptyStringValueParser;
 
 use crate::arguments;
 use crate::ask::{Method, NodeOptions};
+use crate::commands::messaging::subscribe::notice::unsearched_zones;
 use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
 use crate::output::{self, Format, Paint, printable};
 use crate::past::{End, Period, local};
@@ -33,8 +34,8 @@ pub(crate) struct Metrics {
     /// Names of the series; `*` at the end matches any rest [default: all]
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     names: Vec<String>,
-    /// Only series of this host; repeatable
-    #[arg(long = "host", value_name = "HOST", value_parser = NonEmptyStringValueParser::new())]
+    /// Only series of this host; repeatable, or with commas
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     hosts: Vec<String>,
     #[command(flatten)]
     tags: TagOptions,
@@ -157,6 +158,7 @@ fn warnings(list: &SeriesList) -> Vec<String> {
         list.is_joining.then(|| NOT_JOINED.to_owned()),
         joined(&list.missing)
             .map(|nodes| format!("no answer from {nodes}: of the series there, only copied courses are known")),
+        unsearched_zones(&list.unreached_zones),
         joined(&list.too_old).map(|nodes| format!("upgrade {nodes} to see the series there")),
         list.has_withheld
             .then(|| "some series are not shown, since this client may not see them".to_owned()),

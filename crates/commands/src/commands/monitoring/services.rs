@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::ask::{Answer, Method, NodeOptions, print_table};
+use crate::commands::messaging::subscribe::notice::unsearched_zones;
 use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
 use crate::output::{self, Format, printable};
 use crate::runtime::{StopSignals, block_on};
@@ -129,6 +130,7 @@ impl Services {
             print_stderr(WITHHELD);
         }
         print_warnings(list.is_joining.then(|| NOT_JOINED.to_owned()));
+        print_warnings(unsearched_zones(&list.unreached_zones));
         if !list.missing.is_empty() {
             print_stderr(format_args!(
                 "no answer from {}: the services there are unknown",

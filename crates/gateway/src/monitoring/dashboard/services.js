@@ -38,6 +38,8 @@ export class Services {
   #opened = null;
   /** @type {string | null} */
   #error = null;
+  /** @type {string[]} */
+  #unreachedZones = [];
   #isJoining = false;
   #isLoading = false;
   /** @type {Children<Service & {isOpen: boolean}>} */
@@ -54,9 +56,9 @@ export class Services {
     if (this.#isLoading) return;
     this.#isLoading = true;
     try {
-      const [{ services, missing, joining = false }] = await Promise.all([getJson('v1/services?brief'), this.#loadOpened()]);
+      const [{ services, missing, joining = false, unreached_zones: zones = [] }] = await Promise.all([getJson('v1/services?brief'), this.#loadOpened()]);
       this.known = services.sort((/** @type {Service} */ a, /** @type {Service} */ b) => RANKS.indexOf(b.status) - RANKS.indexOf(a.status));
-      [this.#missing, this.#isJoining, this.#error] = [missing, joining, null];
+      [this.#missing, this.#unreachedZones, this.#isJoining, this.#error] = [missing, zones, joining, null];
     } catch (err) {
       this.#error = messageOf(err);
     }
@@ -95,13 +97,14 @@ export class Services {
     setText(byId('service-hosts-title'), `Hosts of ${opened?.name ?? ''}`);
     const failing = this.known.filter(isFailing).length;
     const unknown = this.known.filter((service) => service.unknown > 0).length;
-    const isComplete = unknown === 0 && this.#missing.length === 0 && !this.#isJoining;
+    const isComplete = unknown === 0 && this.#missing.length + this.#unreachedZones.length === 0 && !this.#isJoining;
     const counts = [plural(this.known.length, 'service')];
     if (failing > 0 || isComplete) counts.push(`${failing === 0 ? 'none' : count(failing)} failing`);
     if (unknown > 0) counts.push(`${count(unknown)} of unknown health on some host`);
     let words = `${counts.join(', ')}. Select one to see its hosts.`;
     if (this.known.length === 0) words = isComplete ? 'No service reports its health, and no node has checks.' : 'No service is known.';
     if (this.#missing.length > 0) words += ` No answer from ${list(this.#missing)}.`;
+    if (this.#unreachedZones.length > 0) words += ` Zones that this node does not reach were not asked: ${list(this.#unreachedZones)}.`;
     if (this.#isJoining) words += ' This node has not joined its mesh yet, and may not know all hosts.';
     setText(byId('services-note'), this.#error === null ? words : `Cannot load services: ${this.#error}`);
   }

@@ -12,7 +12,7 @@ import { getJson, messageOf } from './node.js';
  * @typedef {{name: string, component: string, host: string, reporting_node: string, labels: Record<string, string>, unit: string,
  *   value: number | null, last_report: string | null, min?: Values, mean?: Values, max?: Values}} Series
  * @typedef {{series: Series[], now: string, from?: string, step_s?: number, missing: string[], too_old: string[],
- *   withheld?: boolean, truncated?: boolean, joining?: boolean}} Answer
+ *   withheld?: boolean, truncated?: boolean, joining?: boolean, unreached_zones?: string[]}} Answer
  * @typedef {{id: string, metric_name: string, component?: string, labels?: Record<string, string>, kind: 'min' | 'max',
  *   warning?: number, critical?: number, enabled: boolean, scope: 'node' | 'mesh'}} Threshold
  * @typedef {Answer & {thresholds: Threshold[], viewer: string, notes: string[]}} Trends `notes` say what is missing
@@ -79,6 +79,7 @@ export async function getTrends(query) {
   if (answer.too_old.length > 0) notes.push(`The version of ${list(answer.too_old)} keeps no series.`);
   if (answer.withheld) notes.push('Series that you may not see are left out.');
   if (answer.truncated) notes.push('There are too many series to show all.');
+  if (answer.unreached_zones) notes.push(`Zones that this node does not reach were not asked: ${answer.unreached_zones.join(', ')}.`);
   if (answer.joining) notes.push('This node has not joined its mesh yet, and may not know all hosts.');
   return { ...answer, thresholds: known, viewer: members.find(({ state }) => state === 'self')?.node ?? '', notes };
 }
