@@ -65,7 +65,7 @@ pub struct Notice {
     /// The epoch that it is about. A later epoch makes it void.
     pub epoch: Epoch,
     /// The member's earlier epochs, by the latest clock that the writer knows.
-    #[serde(default, skip_serializing_if = "EndedEpochs::is_empty")]
+    #[serde(flatten)]
     pub earlier: EndedEpochs,
     /// Until when the member has published, by the index of the instance; `None` where it never has. Empty unless the member has
     /// said so at a clean stop.

@@ -23,7 +23,7 @@ pub struct FeedEnd {
     /// The last seq; 0 if the feed is empty.
     pub last: u64,
     /// No message of the feed has a later timestamp, in milliseconds since 1970.
-    latest_ms: i64,
+    pub latest_ms: i64,
 }
 
 impl FeedEnd {

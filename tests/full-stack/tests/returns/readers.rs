@@ -99,7 +99,7 @@ fn a_forgotten_member_is_reported_for_its_time_and_makes_no_later_replay_incompl
 #[test]
 fn each_epoch_of_a_forgotten_member_is_reported() {
     let runs = "open 1, close, sell 2, restart 2, wait 5, sell 2, kill 2, start 2, wait 10, sell 2";
-    let expected = ["| | end? end? end? live"; 2];
+    let expected = ["| | gap:1 end end? end? live"; 2];
     gets(&format!("{runs}, stop 2, forget 2, open 3"), expected);
     // Other zones list a crashed member for five minutes, even if it is forgotten.
     for (zones, listed_for) in [(ONE_MESH, 2), (TWO_ZONES, 300)] {
@@ -121,7 +121,11 @@ fn the_epochs_of_a_forgotten_member_outlast_the_nodes_that_have_seen_them() {
     ] {
         // The second resume is told nothing of the member again.
         let story = format!("{begin}, {rollout}, {end}, wait 2, open 3, wait 60, open 1");
-        assert_eq!(holds(&zones, &story).got, ["| | end? end? live | live"; 2], "{story}");
+        assert_eq!(
+            holds(&zones, &story).got,
+            ["| | gap:1 end end? live | live"; 2],
+            "{story}"
+        );
     }
 }
 
@@ -138,14 +142,14 @@ fn an_epoch_that_the_copies_of_a_forgotten_member_lack_is_reported() {
                  cut 2, sell 2, kill 2, heal, wait 30, forget 2, wait 2, open 3";
     assert_eq!(
         holds(&ONE_MESH, story).got,
-        ["| | end? end? live", "| | 1 end end? live"]
+        ["| | gap:1 end end? live", "| | 1 end end? live"]
     );
 }
 
 #[test]
 fn a_forgotten_member_that_was_started_last_is_not_reported_at_every_resume() {
     let story = "open 1, close, sell 3, restart 3, stop 3, forget 3, open 1, wait 60, open 1";
-    assert_eq!(holds(&ONE_MESH, story).got, ["| | end? end? live | live"; 2]);
+    assert_eq!(holds(&ONE_MESH, story).got, ["| | gap:1 end end? live | live"; 2]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Passes on the earlier epochs of a node, so that readers are told of them even after the node is gone for good.
+//! Passes on the earlier epochs of a node, and how they have ended, so that readers are told of them even after the node is gone for good.
 //!
 //! A node that was restarted tells them to each member of its zone. Every notice about the node then carries them, also to
 //! other zones and to nodes that start later.
@@ -26,6 +26,7 @@ const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Serialize, Deserialize)]
 struct Restarts {
     node: NodeId,
+    #[serde(flatten)]
     earlier: EndedEpochs,
     /// The clock of the node.
     now: Timestamp,
@@ -37,8 +38,8 @@ impl Shared {
             return false;
         };
         // Never moved back: a clock that is ahead now may have been right then.
-        let ends = restarts.earlier.by_clock(self.broker.timestamp().since(restarts.now));
-        upstream.earlier.lock().add(ends);
+        let ahead = self.broker.timestamp().since(restarts.now);
+        upstream.earlier.lock().merge(&restarts.earlier, ahead, Epoch(u64::MAX));
         true
     }
 }
@@ -69,7 +70,7 @@ impl Mesh {
             let untold: Vec<NodeId> = untold.cloned().collect();
             let restarts = Restarts {
                 node: broker.source().node.clone(),
-                earlier: EndedEpochs::of(broker).collect(),
+                earlier: EndedEpochs::with_clean_stops(broker),
                 now: broker.timestamp(),
             };
             let (taken, missing) = self.ask_all(&RESTARTS, untold, &restarts).all().await;
@@ -91,7 +92,7 @@ impl Mesh {
     pub(crate) fn epochs_before(&self, node: &NodeId, epoch: Epoch) -> EndedEpochs {
         let shared = &self.shared;
         let known = match *node == shared.own.node {
-            true => EndedEpochs::of(&shared.broker).collect(),
+            true => EndedEpochs::with_clean_stops(&shared.broker),
             false => shared.sources.ended_epochs(node),
         };
         let noted = shared
@@ -99,7 +100,9 @@ impl Mesh {
             .notice_of(node)
             .map(|notice| notice.earlier)
             .unwrap_or_default();
-        let all = known.by_clock(self.clock_behind()).chain(noted.iter());
-        all.filter(|(earlier, _)| *earlier < epoch).collect()
+        let mut all = EndedEpochs::default();
+        all.merge(&known, self.clock_behind(), epoch);
+        all.merge(&noted, Duration::ZERO, epoch);
+        all
     }
 }

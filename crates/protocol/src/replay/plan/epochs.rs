@@ -175,7 +175,9 @@ impl WriterPlan<'_> {
     pub(super) fn report_epochs(&mut self, epochs: BTreeSet<Epoch>, cause: GapCause) {
         for epoch in epochs {
             let (feed, (last, is_whole)) = (*self.writer.feed(epoch), self.known_end(epoch));
-            if feed.has_ended || last == 0 && is_whole {
+            let since = self.owed().and_then(Owed::since);
+            let is_too_old = (self.clean_end(epoch).zip(since)).is_some_and(|(end, since)| end.is_before(since));
+            if feed.has_ended || last == 0 && is_whole || is_too_old {
                 continue;
             }
             let (gap, end) = (self.gap(epoch, feed.seen, last, cause), last.max(feed.seen));
@@ -190,10 +192,16 @@ impl WriterPlan<'_> {
     /// The last seq that this node has seen or was told of a feed that is over, and whether that is its end.
     pub(super) fn known_end(&self, epoch: Epoch) -> (u64, bool) {
         let mut sighted = [self.standing.past, self.standing.arriving].into_iter().flatten();
-        match self.writer.feeds.get(&epoch).and_then(|feed| feed.told_end) {
+        let told = self.writer.feeds.get(&epoch).and_then(|feed| feed.told_end);
+        match told.or(self.clean_end(epoch).map(|end| end.last)) {
             Some(last) => (last, true),
             None => (sighted.find(|feed| feed.epoch == epoch)).map_or((0, false), |feed| (feed.last, feed.is_whole)),
         }
+    }
+
+    /// The end of a feed as its writer has told it after a restart. It is known only of a writer that cannot be asked now.
+    fn clean_end(&self, epoch: Epoch) -> Option<FeedEnd> {
+        self.standing.earlier.feed_end(epoch, self.request.instance)
     }
 
     /// The gap of the messages after `seen`, if there are any.
