@@ -43,6 +43,8 @@ pub(super) struct LastMatches {
     /// Size of the removed matches, whose memory their neighbours may still keep.
     removed_bytes: usize,
     notices: BTreeMap<NodeId, VecDeque<Notice>>,
+    /// Number of the matches of each node so far.
+    matched: BTreeMap<NodeId, usize>,
 }
 
 /// A gap, or the end of an epoch.
@@ -50,6 +52,8 @@ struct Notice {
     place: u64,
     /// The rank of the next message of its node.
     followed_at: Option<Rank>,
+    /// Whether it precedes all matches of its node.
+    is_leading: bool,
     delivery: Delivery,
 }
 
@@ -70,6 +74,7 @@ impl LastMatches {
             memory: Segment::default(),
             removed_bytes: 0,
             notices: BTreeMap::new(),
+            matched: BTreeMap::new(),
         }
     }
 
@@ -101,6 +106,7 @@ impl LastMatches {
             notices.push_back(Notice {
                 place: self.seen,
                 followed_at: None,
+                is_leading: !self.matched.contains_key(&source.node),
                 delivery,
             });
         }
@@ -110,6 +116,7 @@ impl LastMatches {
         let rank = rank_of(message, &self.filter, self.seen);
         self.matches.insert(rank, message.moved_to(&mut self.memory));
         self.share.add(message.cost());
+        *self.matched.entry(message.source().node.clone()).or_default() += 1;
         if rank >= self.future {
             *self.ahead.entry(message.source().node.clone()).or_default() += 1;
         }
@@ -169,7 +176,9 @@ impl LastMatches {
             first
                 .zip(source_of_notice(&notice.delivery))
                 .is_some_and(|((rank, time), source)| {
-                    notice.followed_at.is_some_and(|at| at <= rank) || was_over(source, time)
+                    // A node with enough matches leaves out what precedes them. Its first match need not be its oldest.
+                    let is_left_out = notice.is_leading && self.matched.get(&source.node) >= Some(&self.count);
+                    is_left_out || notice.followed_at.is_some_and(|at| at <= rank) || was_over(source, time)
                 })
         };
         let notices = self.notices.into_values().flatten().filter(|notice| !is_older(notice));
@@ -317,6 +326,36 @@ mod tests {
         assert_eq!(text(three()), "a? a+");
         assert_eq!(text(stalled), "a+ a+ a+");
         assert_eq!(text(three()), "a+ a+ a+");
+    }
+
+    #[test]
+    fn a_gap_before_enough_late_lines_is_left_out_and_a_gap_among_them_is_not() {
+        let filter = Filter::new(&Query {
+            by_own_time: true,
+            ..Query::default()
+        });
+        // The own times of the lines; `None` is a gap.
+        for (replay, expected) in [
+            ([None, Some(5), Some(4)], "a+ a+"),
+            ([Some(4), None, Some(5)], "a+ a? a+"),
+        ] {
+            let mut last = LastMatches::new(2, &filter, at(10));
+            for (logged, seq) in replay.into_iter().zip(1..) {
+                let message = message("a", seq, 9, format!("{} line", at(logged.unwrap_or(0))));
+                let gap = Gap::up_to(
+                    message.source().clone(),
+                    Instance::Logging,
+                    seq,
+                    seq,
+                    GapCause::Restarted,
+                );
+                if logged.is_some() {
+                    last.on_seen(&message);
+                }
+                last.push(logged.map_or(Delivery::Gap(gap), |_| Delivery::Message(message)));
+            }
+            assert_eq!(text(last.finish(|_, _| false)), expected);
+        }
     }
 
     #[test]
