@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bellwether_broker::Gap;
 use bellwether_message::{Epoch, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -114,6 +115,22 @@ impl Survey {
             epoch,
             seen,
             since,
+            stops_at_gap: false,
+            pieces,
+        })
+    }
+
+    /// The route through the messages of a gap, if other nodes than `damaged` have some of them.
+    pub fn around_damage(&self, gap: &Gap, damaged: &NodeId) -> Option<Route> {
+        let (epoch, mut pieces) = (gap.source.epoch, Vec::from_iter(self.of(&gap.source.node).cloned()));
+        pieces.retain_mut(|(piece, holder)| {
+            piece.last = piece.last.min(gap.last);
+            holder != damaged && piece.epoch == epoch && piece.first.max(gap.first) <= piece.last
+        });
+        (!pieces.is_empty()).then(|| Route {
+            epoch,
+            seen: gap.first.saturating_sub(1),
+            since: None,
             stops_at_gap: false,
             pieces,
         })

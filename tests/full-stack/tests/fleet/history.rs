@@ -429,6 +429,49 @@ async fn files_that_power_failures_have_emptied_hide_no_copy_and_no_loss() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_clean_stop_that_no_peer_has_seen_is_not_taken_for_a_crash() {
+    for zones in [["", "", ""], ["far", "near", "near"]] {
+        let mut fleet = Fleet::with_history(&zones).await;
+        fleet.terminate(&[1, 2]).await;
+        fleet.restart(&[3]).await;
+        fleet.terminate(&[3]).await;
+        for host in 1..=3 {
+            fleet.start(host).await;
+        }
+        sleep(2 * HEALED_WITHIN).await;
+        fleet.log(3, "a").await;
+        fleet.lose_power(&[3]).await;
+        sleep(SIX_MINUTES).await;
+        assert_eq!(fleet.logs(2, ALL).await, "a lacks:n3");
+        fleet.restart(&[1, 2]).await;
+        for host in [1, 2] {
+            assert_eq!(fleet.logs(host, ALL).await, "a lacks:n3");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_block_is_read_from_the_copy_while_the_writer_runs() {
+    let mut fleet = Fleet::with_history(&[""; 2]).await;
+    let noise = Draft::new(Topic::new("noise").unwrap(), "e").text("x".repeat(MIB / 4));
+    for text in ["a", "b", "c", "d", "e"] {
+        fleet.node(2).publish(Logging, &noise).unwrap();
+        fleet.log(2, text).await;
+    }
+    fleet.restart(&[2]).await;
+    fleet.log(2, "f").await;
+    let mut with_damage = async |host| {
+        let (file, bytes) = fleet.history_files(host, "logging/n2/").remove(0);
+        fleet.host(host).disk.flip(&file, bytes / 2);
+        [fleet.logs(1, ALL).await, fleet.logs(2, ALL).await]
+    };
+    assert_eq!(with_damage(2).await, ["a b c d e end f"; 2]);
+    for found in with_damage(1).await {
+        assert!(found.contains("gap:") && found.ends_with("e end f"), "{found}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn packed_history_holds_more_than_its_size_at_writer_and_holder() {
     let mut fleet = Fleet::plan(&[""; 2]);
     fleet

@@ -22,6 +22,8 @@ pub(crate) struct PieceReader {
     /// The last seq of the feed, if it is known.
     end: Option<u64>,
     piece: Option<Replay>,
+    /// The node that was last asked for a piece.
+    pub(crate) holder: Option<NodeId>,
 }
 
 impl PieceReader {
@@ -44,6 +46,7 @@ impl PieceReader {
             end: route.end(),
             route,
             piece: None,
+            holder: None,
         };
         // At once, so that the feeds of a round are requested side by side.
         this.request_next();
@@ -53,6 +56,7 @@ impl PieceReader {
     /// The holder reports the hole before its piece, like any other that it has.
     fn request_next(&mut self) {
         self.piece = self.route.take_next().map(|(piece, holder)| {
+            self.holder = Some(holder.clone());
             let start = self
                 .route
                 .since

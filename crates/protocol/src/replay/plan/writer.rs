@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, GapCause};
+use bellwether_broker::{Delivery, Gap, GapCause};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, NodeId, Source};
 
 use super::copies::Copied;
 use super::{AFTER_ALL, Coverage, Failure, Holder, Owed, Progress, Read, Request, Standing, Start};
+use crate::history::Route;
 use crate::replay::ReplayStart;
 
 /// How a writer stands in a replay.
@@ -253,6 +254,13 @@ impl WriterPlan<'_> {
                 .map_or(Holder::Writer, Holder::Pieces),
         };
         Some(Read::new(self.source(present), start, through, holder))
+    }
+
+    /// Where the messages of a gap are read that `holder` has reported, if its history is damaged and others have them.
+    pub fn around_damage(&self, gap: &Gap, holder: &NodeId) -> Option<Route> {
+        // What a writer has deleted of an instance on disk stays deleted.
+        let is_damage = gap.cause == GapCause::Storage && self.request.reads_history && !self.stores();
+        is_damage.then(|| self.coverage.survey.around_damage(gap, holder))?
     }
 
     /// The read that follows a complete one in the same round.

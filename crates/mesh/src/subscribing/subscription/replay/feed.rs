@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
-use bellwether_broker::Delivery;
+use bellwether_broker::{Delivery, Gap};
 use bellwether_message::{NodeId, Pattern, Timestamp};
-use bellwether_protocol::replay::plan::{Holder, Progress, Read};
-use bellwether_protocol::replay::{Query, ReplayCursor, Searched};
+use bellwether_protocol::history::Route;
+use bellwether_protocol::replay::plan::{Holder, Progress, Read, WriterPlan};
+use bellwether_protocol::replay::{Query, ReplayCursor, ReplayStart, Searched};
 
 use super::Locator;
 use crate::feeds::history::PieceReader;
@@ -20,6 +21,17 @@ pub(super) struct Feed {
     pub(super) is_done: bool,
     /// The latest timestamp so far. A clock that was set back must not change the order of the feed.
     time: Timestamp,
+    /// The time from which the present read wants messages, in milliseconds since 1970.
+    since: Option<i64>,
+    mending: Option<Box<Mending>>,
+    /// What was read after the part that is being mended.
+    after_damage: VecDeque<Delivery>,
+}
+
+/// A damaged part of a history, while it is read from other nodes.
+struct Mending {
+    reader: PieceReader,
+    gap: Gap,
 }
 
 /// The parts of a feed, as they are read.
@@ -42,14 +54,15 @@ impl Feed {
     ) -> Option<Self> {
         let (progress, instance, through) = (Progress::of(&read), at.instance, read.through);
         let (source, start, mesh) = (read.source, (read.start.epoch, read.start.at), at.mesh.as_ref());
+        let new = |parts| Self::new(progress.clone(), parts, start.1);
         let ask = |replays| {
             let replay = mesh?.replay(&source, instance, (patterns, query.as_ref()), start, through, replays);
-            Some(Self::new(progress.clone(), Parts::Peer(replay)))
+            Some(new(Parts::Peer(replay)))
         };
         match read.holder {
             Holder::Pieces(route) => {
                 let reader = PieceReader::new(mesh?, source.node.clone(), (instance, patterns.to_vec(), query), route);
-                return Some(Self::new(progress, Parts::Pieces(Box::new(reader))));
+                return Some(new(Parts::Pieces(Box::new(reader))));
             }
             Holder::Copy(holder) => return ask(Replays::CopyAt(holder)),
             Holder::Writer if source == *at.broker.source() => {}
@@ -69,10 +82,10 @@ impl Feed {
             let open = |start| ReplayCursor::new(broker, instance, &patterns, start, through, is_awaited);
             ReplayCursor::search(query.as_ref(), Searched::Own(broker), start, is_awaited, open)
         });
-        opened.await.map(|feed| Self::new(progress, Parts::Own(feed)))
+        opened.await.map(|feed| new(Parts::Own(feed)))
     }
 
-    fn new(mut progress: Progress, parts: Parts) -> Self {
+    fn new(mut progress: Progress, parts: Parts, start: ReplayStart) -> Self {
         progress.reading = match &parts {
             Parts::Own(feed) => Some(feed.cursor.source().clone()),
             Parts::Peer(_) => None,
@@ -84,6 +97,12 @@ impl Feed {
             ready: VecDeque::new(),
             is_done: false,
             time: Timestamp::from_millis(i64::MIN),
+            since: match start {
+                ReplayStart::Time(since) => Some(since),
+                _ => None,
+            },
+            mending: None,
+            after_damage: VecDeque::new(),
         }
     }
 
@@ -94,7 +113,7 @@ impl Feed {
     /// Continues with the next read of the source, if there is one.
     pub(super) fn continue_with(&mut self, next: Option<Self>) {
         match next {
-            Some(next) => (self.progress, self.parts) = (next.progress, next.parts),
+            Some(next) => (self.progress, self.parts, self.since) = (next.progress, next.parts, next.since),
             None => self.is_done = true,
         }
     }
@@ -131,6 +150,49 @@ impl Feed {
         self.ready = part.deliveries;
         (self.progress.is_complete, self.progress.is_cut) = (part.is_last, part.is_cut);
         Ok(())
+    }
+
+    /// Holds back what is ready from the first damaged part on, if other nodes have that part. `open` begins to read it there.
+    pub(super) fn begin_mending(&mut self, plan: &WriterPlan<'_>, open: impl FnOnce(Route) -> Option<PieceReader>) {
+        let holder = match &self.parts {
+            Parts::Pieces(pieces) => pieces.holder.as_ref(),
+            _ => None,
+        };
+        let damage = self.ready.iter().enumerate().find_map(|(at, delivery)| match delivery {
+            Delivery::Gap(gap) => Some((at, gap.clone(), plan.around_damage(gap, holder.unwrap_or(self.node()))?)),
+            _ => None,
+        });
+        if let Some((at, gap, route)) = damage
+            && let Some(reader) = open(route)
+        {
+            self.after_damage = self.ready.split_off(at + 1);
+            self.ready.pop_back();
+            self.mending = Some(Box::new(Mending { reader, gap }));
+        }
+    }
+
+    /// Fills `ready` with the next messages of the damaged part. Returns false if no part is being mended.
+    pub(super) async fn mend(&mut self) -> bool {
+        let Some(mending) = &mut self.mending else { return false };
+        let (part, gap) = (mending.reader.read().await, &mending.gap);
+        self.ready = part.deliveries;
+        self.ready.retain(|delivery| match delivery {
+            Delivery::Message(message) => Some(message.timestamp().as_millis()) >= self.since,
+            _ => true,
+        });
+        if part.is_last {
+            let next = part.seen.map_or(gap.first, |seen| seen + 1);
+            let lacking = || Gap::up_to(gap.source.clone(), gap.instance, next, gap.last, gap.cause);
+            self.ready.extend((next <= gap.last).then(lacking).map(Delivery::Gap));
+            self.mending = None;
+        }
+        true
+    }
+
+    /// Makes the deliveries after a damaged part ready. Returns false if there are none.
+    pub(super) fn go_on_after_damage(&mut self) -> bool {
+        self.ready = std::mem::take(&mut self.after_damage);
+        !self.ready.is_empty()
     }
 
     /// Timestamp by which the next delivery is merged; gaps and ends go first.

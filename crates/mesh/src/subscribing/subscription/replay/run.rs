@@ -16,6 +16,7 @@ use super::after_message::{self, Undated};
 use super::feed::Feed;
 use super::searching::Searching;
 use super::{Handover, Item, Locator, Paused, READ_AHEAD, Subscriber};
+use crate::feeds::history::PieceReader;
 use crate::subscribing::subscription::live_on_some::LeftOut;
 use crate::subscribing::subscription::{FeedPosition, ReplayFrom};
 
@@ -225,7 +226,7 @@ impl<'a> Run<'a> {
         loop {
             for feed in &mut feeds {
                 while feed.ready.is_empty() && !feed.is_done {
-                    self.fill(feed).await?;
+                    self.fill_or_mend(feed).await?;
                 }
             }
             let ready = feeds.iter_mut().filter(|feed| !feed.ready.is_empty());
@@ -249,6 +250,23 @@ impl<'a> Run<'a> {
             self.plan.of(feed.node()).on_round_read(&feed.progress);
         }
         self.report().await
+    }
+
+    /// Like [`fill`](Self::fill), but reads the damaged parts of a history from the other nodes that have them.
+    async fn fill_or_mend(&mut self, feed: &mut Feed) -> Result<(), Unsubscribed> {
+        if feed.mend().await {
+            return Ok(());
+        }
+        if !feed.go_on_after_damage() {
+            self.fill(feed).await?;
+        }
+        let (node, Locator { mesh, instance, .. }) = (feed.node().clone(), self.locator);
+        feed.begin_mending(&self.plan.of(&node), |route| {
+            let query = self.search.as_ref().map(Searching::query);
+            let wanted = (*instance, self.subscriber.patterns.clone(), query);
+            Some(PieceReader::new(mesh.as_ref()?, node.clone(), wanted, route))
+        });
+        Ok(())
     }
 
     /// Reads the next deliveries of a writer. After the last message of an earlier epoch follow its end and the next epoch.
