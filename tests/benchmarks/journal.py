@@ -20,8 +20,8 @@ RARE = "connection reset by peer"
 RARE_EVERY, ERROR_EVERY = 10_000, 800
 # The short early period has this many lines. The lines of the rare service are among them.
 EARLY, OF_RARE_SERVICE = 200, 20
-# Lines that are written in a second, at most. Above 8 MiB/s, a node puts off packing, and its history overflows.
-RATE = 7_000
+# Lines that are written in a second, at most. History may leave out parts of a flood.
+RATE = 14_000
 # Lines in a second, and how many of them are written at once, while the cost of shipping is measured.
 SHIPPED_RATE, SHIPPED_AT_ONCE = 2_000, 100
 # The searches that are compared with the same search of `journalctl`.

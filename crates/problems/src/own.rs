@@ -38,6 +38,16 @@ pub fn disk(node: &NodeId, trouble: &str, is_only_slow: bool) -> Problem {
     Problem::new(kind, node, format!("the disk of {node} {trouble}"))
 }
 
+/// The problem of a node whose size limit deletes young logs of `writer`, most of which are of `service`.
+pub fn history_cut_short(node: &NodeId, writer: &NodeId, service: Option<&str>) -> Problem {
+    let mut words =
+        format!("the history on {node} is full, and has deleted logs of {writer} that are younger than a day");
+    if let Some(service) = service {
+        words += &format!("; {service} logs most there");
+    }
+    Problem::new(Kind::HistoryCutShort, node, words)
+}
+
 /// The problem of a circuit breaker that is not closed.
 pub fn open_breaker(node: &NodeId, service: &str) -> Problem {
     Problem::new(

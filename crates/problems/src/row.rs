@@ -42,6 +42,7 @@ named! {
         Versions = "versions",
         Mtu = "mtu",
         Storage = "storage",
+        History = "history",
         Groups = "groups",
         Disks = "disks",
         Zones = "zones",

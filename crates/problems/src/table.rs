@@ -388,6 +388,11 @@ table! {
         .prometheus(&["NotStored"])
         .remedy("bellwethernotstored",
             "see the node's log for the error, and check the disk with `data_dir`; the node then continues by itself");
+    /// The size limit of history deletes logs that are younger than a day.
+    HistoryCutShort = "history_cut_short": Row::without_alert(OwnNode, Warning, "new logs are still kept, and nothing else fails")
+        .doctor(Check::History, Level::Warning, "the earlier logs of all services of that host are deleted, too")
+        .remedy("problems-without-an-alert",
+            "make that service log less, or raise `history_bytes`; history takes at most a tenth of its disk");
     /// Files of an instance are damaged.
     FilesDamaged = "files_damaged": Row::without_alert(OwnNode, Warning, "copies mend them, and otherwise readers get a gap")
         .doctor(Check::Storage, Level::Warning,

@@ -2,9 +2,10 @@
 //!
 //! The files are those of other feeds, with weaker rules. They are not synced, which would slow down the syncs that publishers
 //! wait for. Messages may be missing between two files. All files share one budget, and any of them may be deleted for it.
-//! A file that has ended is packed.
+//! A file that has ended is packed, at the latest when an addition needs its room.
 
 mod budget;
+mod cut;
 mod folder;
 mod packing;
 
@@ -20,6 +21,7 @@ use bellwether_message::{Epoch, Instance, NodeId, Source, Timestamp};
 use bellwether_protocol::history::{Addition, Limits, Piece};
 
 use self::budget::{Budget, Excess, File};
+pub use self::cut::Cut;
 use self::folder::Folder;
 use crate::disk::Disk;
 use crate::layout;
@@ -56,6 +58,9 @@ pub struct HistoryFiles {
     has_room: Mutex<Option<bool>>,
     /// Whether a file may wait to be packed. Changed while `writing` is locked.
     may_pack: AtomicBool,
+    /// Locked while a file is packed, and before `writing`.
+    packing: Mutex<()>,
+    cut: Mutex<Option<Cut>>,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +68,8 @@ struct Writing {
     folders: BTreeMap<Key, Folder>,
     /// Each new folder measures ages with a clone.
     clock: AgeClock,
+    /// The time of the latest logs that the size limit has deleted, for the folders in which that is less than a day ago.
+    cuts: BTreeMap<Key, Timestamp>,
 }
 
 impl HistoryFiles {
@@ -80,6 +87,8 @@ impl HistoryFiles {
             writing: Mutex::default(),
             has_room: Mutex::default(),
             may_pack: AtomicBool::new(false),
+            packing: Mutex::default(),
+            cut: Mutex::default(),
         };
         let mut writing = Writing::default();
         for key in keys {
@@ -121,6 +130,7 @@ impl HistoryFiles {
     /// # Errors
     /// Any error of the file system; [`ErrorKind::StorageFull`] also if history has to leave the free space to others.
     pub fn add(&self, addition: &Addition, now: Timestamp) -> io::Result<u64> {
+        self.pack_for(addition);
         let mut writing = self.writing.lock();
         let (folder, file_bytes) = self.folder_with_room(&mut writing, addition, now)?;
         let files = folder.size.1;
@@ -128,6 +138,10 @@ impl HistoryFiles {
         // A file has ended if another has begun. `expire` finds the files that end otherwise.
         if folder.size.1 > files {
             self.note_unpacked(folder);
+        }
+        if !writing.cuts.is_empty() && self.cut.lock().is_none() {
+            drop(writing);
+            self.find_cut(now);
         }
         Ok(next)
     }
@@ -137,6 +151,7 @@ impl HistoryFiles {
     /// # Errors
     /// As for [`add`](Self::add).
     pub fn fill(&self, addition: Addition, now: Timestamp) -> io::Result<u64> {
+        self.pack_for(&addition);
         let mut writing = self.writing.lock();
         let (folder, file_bytes) = self.folder_with_room(&mut writing, &addition, now)?;
         let next = folder.fill(addition, file_bytes, now)?;
@@ -176,12 +191,18 @@ impl HistoryFiles {
         })
     }
 
-    fn make_room(&self, writing: &mut Writing, added: Option<u64>, now: Timestamp) -> io::Result<Budget> {
+    /// The budget, the size of all files, and what they count against the budget.
+    fn usage(&self, writing: &Writing) -> (Budget, u64, u64) {
         let budget = Budget::new(self.max_bytes, self.disk.space(&self.data_dir));
         let (mut bytes, mut used) = (0, 0);
         for (size, files) in writing.folders.values().map(|folder| folder.size) {
             (bytes, used) = (bytes + size, used + budget.cost(size, files));
         }
+        (budget, bytes, used)
+    }
+
+    fn make_room(&self, writing: &mut Writing, added: Option<u64>, now: Timestamp) -> io::Result<Budget> {
+        let (budget, bytes, used) = self.usage(writing);
         let needed = added.map_or(0, |added| budget.cost(added, 1));
         let fits = needed <= budget.limit && budget.has_room(needed, bytes);
         *self.has_room.lock() = Some(budget.has_room(LEAST_ROOM.min(budget.limit), bytes));
@@ -194,6 +215,9 @@ impl HistoryFiles {
             for file in budget.victims(files.collect(), excess, now) {
                 if let Some(folder) = writing.folders.get_mut(&file.key) {
                     folder.delete(&file.segment)?;
+                }
+                if excess.over_limit > 0 {
+                    writing.on_cut(file.key, file.latest, now);
                 }
             }
         }
@@ -221,6 +245,7 @@ impl HistoryFiles {
             }
             !is_gone
         });
+        self.find_cut(now);
         result
     }
 
@@ -264,6 +289,7 @@ impl HistoryFiles {
                 .iter()
                 .try_for_each(|file| log.find_end(file).map(drop))?;
         }
+        self.recall_cut();
         Ok(())
     }
 

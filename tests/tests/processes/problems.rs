@@ -91,6 +91,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         ZoneSlow => scene!(networks::a_line_is_narrow),
         ResourceWarning | ResourceCritical | HistoryNoRoom => scene!(hosts::disks_fill_up),
         UnitFailing | HostUnwatched => scene!(hosts::a_unit_fails_and_a_mount_is_out_of_reach),
+        HistoryCutShort => scene!(hosts::one_service_fills_the_history),
         FilesDamaged | FilesUnknown => scene!(hosts::files_are_damaged_or_unknown),
         DiskFailing | NotStored | BusPublicationsFailed | DataDirUnwritable | StreamLowSpace => {
             scene!(hosts::disks_are_full_or_read_only)

@@ -20,7 +20,7 @@ use bellwether_message::views::report::HistoryReport;
 use bellwether_message::{Instance, NodeId, Timestamp};
 use bellwether_protocol::history::Addition;
 use bellwether_store::FeedLog;
-use bellwether_store::history::HistoryFiles;
+use bellwether_store::history::{Cut, HistoryFiles};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, Interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -160,6 +160,11 @@ impl NodeHistory {
     /// Whether the disk has enough free space for history; `None` before the first look at it.
     pub fn has_room(&self) -> Option<bool> {
         self.files.has_room()
+    }
+
+    /// The logs that the size limit has cut to less than a day, if there are any.
+    pub fn cut(&self) -> Option<Cut> {
+        self.files.cut()
     }
 
     /// The files of a writer, which may be this node.

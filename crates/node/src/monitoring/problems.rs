@@ -40,6 +40,8 @@ impl Node {
                 .map(|words| own::disk(id, &words, is_only_slow)),
         );
         found.extend(self.history_problem());
+        let cut = self.history().and_then(|history| history.cut());
+        found.extend(cut.map(|cut| own::history_cut_short(id, &cut.writer, cut.service.as_deref())));
         found.extend(drops.problems(id));
         if !self.integration().enabled() {
             found.extend(own::deleted_jobs(&snapshot.groups));

@@ -45,7 +45,7 @@ pub(super) struct Budget {
 /// How many bytes have to be deleted, for each of the two reasons.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Excess {
-    over_limit: u64,
+    pub(super) over_limit: u64,
     lacking_space: u64,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Excess {
 pub(super) struct File {
     pub(super) key: Key,
     pub(super) segment: Segment,
-    latest: Timestamp,
+    pub(super) latest: Timestamp,
     has_last_minutes: bool,
     /// Whether the newest feed of its folder has ended with a clean stop.
     has_stopped: bool,

@@ -37,7 +37,7 @@ pub(super) struct Folder {
     pub(super) clock: AgeClock,
     /// The bytes of the files, and their number.
     pub(super) size: (u64, usize),
-    limits: Limits,
+    pub(super) limits: Limits,
     /// The file at the end of the newest feed.
     open: Option<OpenFile>,
     /// The file in a hole that is being filled.
@@ -208,7 +208,7 @@ impl Folder {
             || retention.messages > 0 && messages > retention.messages / files
     }
 
-    fn retention(&self) -> Retention {
+    pub(super) fn retention(&self) -> Retention {
         let or_unlimited = |limit| if limit == 0 { u64::MAX } else { limit };
         Retention {
             bytes: or_unlimited(self.limits.bytes),

@@ -1,14 +1,16 @@
 //! Replaces the files of history that have ended by [packed](crate::packed) files.
 //!
 //! The packed file is written as `history/EPOCH.packing`, synced, and renamed. So after a crash, one of the two files is there whole.
-//! Additions wait only for the rename.
+//! Additions wait only for the rename, unless they need the room.
 
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use bellwether_broker::Stored;
+use bellwether_protocol::history::Addition;
 
+use super::budget::Excess;
 use super::{HISTORY, HistoryFiles, Key};
 use crate::log::{FeedLog, Segment};
 use crate::packed::Packer;
@@ -16,17 +18,45 @@ use crate::reader::FeedReader;
 
 const UNFINISHED: &str = ".packing";
 
+/// An addition waits until up to this many files are packed. One is enough unless they do not get smaller.
+const MAX_AWAITED_FILES: usize = 4;
+
 impl HistoryFiles {
     /// Whether [`pack_next`](Self::pack_next) may find a file. Does not block.
     pub fn may_pack(&self) -> bool {
         self.may_pack.load(Ordering::Relaxed)
     }
 
-    /// Packs one file that has ended, if there is any. Must not run twice at a time.
+    /// Packs files while others would have to be deleted for an addition. In a flood, most files are not packed before.
+    pub(super) fn pack_for(&self, addition: &Addition) {
+        for _ in 0..MAX_AWAITED_FILES {
+            if !self.may_pack() || !self.is_nearly_full(addition) {
+                return;
+            }
+            if self.pack_next().is_err() {
+                // Until the next file ends, additions do not wait for further attempts.
+                self.may_pack.store(false, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Whether there is no room for an addition and for the file that packing writes.
+    fn is_nearly_full(&self, addition: &Addition) -> bool {
+        let writing = self.writing.lock();
+        let (budget, bytes, used) = self.usage(&writing);
+        let needed = budget.cost(addition.bytes() + budget.file_bytes(writing.folders.len()), 2);
+        let folder = (writing.folders).get(&(addition.stream.instance, addition.stream.source.node.clone()));
+        let exceeds_retention =
+            folder.is_some_and(|folder| folder.size.0 + addition.bytes() > folder.retention().bytes);
+        (exceeds_retention || budget.excess(used, needed) != Excess::default()) && budget.has_room(needed, bytes)
+    }
+
+    /// Packs one file that has ended, if there is any.
     ///
     /// # Errors
     /// Any error of the file system. The file stays as it is.
     pub fn pack_next(&self) -> io::Result<()> {
+        let _packing = self.packing.lock();
         let Some((key, log, file)) = self.next_to_pack() else {
             return Ok(());
         };

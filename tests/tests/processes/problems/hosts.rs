@@ -1,6 +1,7 @@
 //! Scenes with faults of a host: its disk, its clock and its files.
 
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use bellwether_tests::SmallDisk;
@@ -26,6 +27,24 @@ pub(super) async fn disks_fill_up(mut stage: Stage) {
     stage.join("w a b").await;
     let keys = "resource_warning:a:disk resource_critical:b:disk history_no_room:a";
     check(&mut stage, keys, async |_| enlarge(&disks)).await;
+}
+
+pub(super) async fn one_service_fills_the_history(mut stage: Stage) {
+    stage.configure("a", &format!("history_bytes = {}", 4 << 20));
+    stage.join("w a").await;
+    // Packed, this takes 6 MB.
+    for _ in 0..250 {
+        let noise = String::from_iter((0..3_000).map(|_| format!("{:x}", RandomState::new().hash_one(()))));
+        let line = format!("service=shop msg={noise}");
+        stage.node("a").client().await.publish("logging", "app", line).await;
+    }
+    let names_service = |answer: &serde_json::Value| answer.to_string().contains("shop logs most");
+    stage.until("w", "/v1/problems", names_service).await;
+    check(&mut stage, "history_cut_short:a", async |stage| {
+        stage.configure("a", "");
+        stage.restart("a").await;
+    })
+    .await;
 }
 
 /// A script stands in for `systemctl`. `deploy/checks/booted-host` has the real program.

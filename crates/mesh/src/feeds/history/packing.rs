@@ -1,4 +1,5 @@
-//! Has the files of history packed once they have ended. A flood keeps the processor, and its files are packed afterwards.
+//! Has the files of history packed once they have ended. A flood keeps the processor, and its files are packed afterwards,
+//! or by the additions that need their room.
 
 use std::sync::Arc;
 use std::time::Duration;

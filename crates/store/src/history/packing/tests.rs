@@ -216,3 +216,40 @@ fn a_search_reads_only_the_blocks_with_matches_and_those_beside_holes() {
     assert_eq!(last.unwrap(), Some((Epoch(1), 100)));
     assert!(!seen.contains(&60) && !seen.contains(&19), "{seen:?}");
 }
+
+/// A holder with room for `lines` that are not packed. Only additions pack its files.
+fn small_holder(disk: &RecordedDisk, lines: u64) -> HistoryFiles {
+    let (own, bytes) = (Source::new("holder", 9).unwrap(), lines * LINE_BYTES as u64);
+    HistoryFiles::open(Arc::new(disk.clone()), Path::new("/d"), own.into(), &[], bytes)
+}
+
+#[test]
+fn a_flood_is_packed_before_anything_is_deleted() {
+    for retained_bytes in [0, 64 * LINE_BYTES as u64] {
+        let files = small_holder(&RecordedDisk::default(), 256);
+        for first in (1..600).step_by(4) {
+            let mut addition = lines(first, first + 3);
+            addition.limits.bytes = retained_bytes;
+            files.add(&addition, time(first)).unwrap();
+            files.expire(Instant::now(), time(first)).unwrap();
+        }
+        let log = files.log(Logging, &source(1).node).unwrap();
+        assert_eq!((read(reader(&log)), files.cut()), (whole(1, 600), None));
+    }
+}
+
+#[test]
+fn young_logs_that_the_size_limit_deletes_are_named_with_their_service_for_a_day() {
+    let files = small_holder(&RecordedDisk::default(), 16);
+    // Each line gets a file, which counts as a block of the disk.
+    for seq in 1..100 {
+        files.add(&lines(seq, seq), time(seq)).unwrap();
+    }
+    let cut = files.cut().unwrap();
+    assert_eq!((&cut.writer, cut.service.as_deref()), (&source(1).node, Some("web")));
+    for (hours, is_cut) in [(23, true), (25, false)] {
+        let now = time(100).after(Duration::from_hours(hours));
+        files.expire(Instant::now(), now).unwrap();
+        assert_eq!(files.cut().is_some(), is_cut, "after {hours} hours");
+    }
+}

@@ -1,4 +1,4 @@
-//! Says how far back history goes. Only a lack of room is a warning, which the table of problems has. Pure.
+//! Says how far back history goes. Its warnings are in the table of problems. Pure.
 
 use bellwether_message::views::report::HistoryReport;
 use bellwether_message::{Instance, NodeId};

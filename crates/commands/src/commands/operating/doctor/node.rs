@@ -53,7 +53,7 @@ pub(super) async fn check(options: &ConnectOptions, removes_foreign: bool) -> (V
             Check::Address if of_check.is_empty() => of_check = check_network(&client, &facts).await,
             Check::Alerts => of_check.push(other_mesh.clone()),
             Check::Versions => of_check.push(clocks.clone()),
-            Check::Storage => of_check.extend(history::check(&facts)),
+            Check::History if of_check.is_empty() => of_check.extend(history::check(&facts)),
             Check::Streams => {
                 of_check.extend(facts.lists.streams.as_deref().and_then(state::failover));
                 of_check.extend(state::chosen_copies(&facts));
