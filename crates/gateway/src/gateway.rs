@@ -34,7 +34,7 @@ const STOP_WAIT: Duration = Duration::from_secs(2);
 /// apart, so that strangers cannot take the places of local programs.
 const TEAM_IDLE_CONNECTIONS: usize = 512;
 /// Idle connections of a team listener on loopback. A proxy keeps strangers away, and after a restart all its browsers come at once.
-const PROXY_IDLE_CONNECTIONS: usize = 16_384;
+const PROXY_IDLE_CONNECTIONS: usize = 32_768;
 
 /// Bound listeners, not yet accepting clients.
 #[derive(Debug)]

@@ -20,6 +20,8 @@ use crate::http::socket_file::SocketFile;
 const PROXY_BACKLOG: i32 = 16_384;
 /// Time for a client to complete the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for the handshake of a proxy on this host. With thousands at once, each waits for all the others.
+const PROXY_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection without traffic for this long is checked, and again in this interval.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// A client whose host does not answer for this long is gone. One that reads nothing of the output counts as gone, too,
@@ -139,8 +141,14 @@ impl AcceptedConnection {
                 prepare(&stream);
                 Ok((Box::new(stream), Transport::Tcp))
             }
-            Self::Tcp(stream, _, Some(tls)) => Ok((secure(stream, tls).await?, Transport::Tls)),
-            Self::Team(stream, _, tls) => Ok((secure(stream, tls).await?, Transport::Team)),
+            Self::Tcp(stream, _, Some(tls)) => Ok((secure(stream, tls, HANDSHAKE_TIMEOUT).await?, Transport::Tls)),
+            Self::Team(stream, peer, tls) => {
+                let within = match peer.ip().to_canonical().is_loopback() {
+                    true => PROXY_HANDSHAKE_TIMEOUT,
+                    false => HANDSHAKE_TIMEOUT,
+                };
+                Ok((secure(stream, tls, within).await?, Transport::Team))
+            }
             Self::Unix(stream) => {
                 let credentials = stream.peer_cred()?;
                 let (uid, gid) = (credentials.uid(), credentials.gid());
@@ -161,11 +169,9 @@ impl AcceptedConnection {
     }
 }
 
-async fn secure(stream: TcpStream, tls: TlsAcceptor) -> io::Result<Box<dyn Stream>> {
+async fn secure(stream: TcpStream, tls: TlsAcceptor, within: Duration) -> io::Result<Box<dyn Stream>> {
     prepare(&stream);
-    Ok(Box::new(
-        tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??,
-    ))
+    Ok(Box::new(tokio::time::timeout(within, tls.accept(stream)).await??))
 }
 
 /// Sets the socket options of an accepted connection.

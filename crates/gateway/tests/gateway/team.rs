@@ -6,6 +6,7 @@ use bellwether_access::{Access, Policy, Role};
 use bellwether_gateway::{Gateway, TeamListener};
 use bellwether_tests::Client;
 use bellwether_tests::deadline::until;
+use bellwether_tests::environment::raise_file_limit;
 use bellwether_tests::rights::all_rights;
 use bellwether_tests::table::rows;
 use serde_json::json;
@@ -186,4 +187,17 @@ async fn a_block_ends_the_streams_sockets_and_waiting_requests_of_one_name() {
     admin.expect_errors(errors).await;
     admin.call("DELETE /v1/blocked/ann").await;
     assert_eq!(ann(2).await.get("/v1/me").await.status, 200);
+}
+
+#[tokio::test]
+async fn on_loopback_the_team_listener_takes_a_crowd_that_has_not_sent_its_requests_yet() {
+    raise_file_limit();
+    let (server, _) = team_server(Policy::open()).await;
+    let (team, mut crowd) = (server.team.as_ref().unwrap(), Vec::new());
+    // More than the listener takes on another address, with its reserve.
+    for _ in 0..600 {
+        crowd.push(TcpStream::connect(team.0).await.unwrap());
+    }
+    let mut last = server.client_with(&all_rights()).await.open("pattern=events/t").await;
+    assert_eq!(last.next_json().await["subscribed"]["live"], 1);
 }
