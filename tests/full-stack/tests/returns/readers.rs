@@ -102,7 +102,9 @@ fn each_epoch_of_a_forgotten_member_is_reported() {
     let expected = ["| | gap:1 end end? end? live"; 2];
     gets(&format!("{runs}, stop 2, forget 2, open 3"), expected);
     // Other zones list a crashed member for five minutes, even if it is forgotten.
-    for (zones, listed_for) in [(ONE_MESH, 2), (TWO_ZONES, 300)] {
+    // A node tells its clean stops to its own zone, so nobody knows them after the crash of a zone's only member.
+    let untold = ["| | end? end? end? live"; 2];
+    for (zones, listed_for, expected) in [(ONE_MESH, 2, expected), (TWO_ZONES, 300, untold)] {
         let story = format!("{runs}, kill 2, wait 30, forget 2, wait {listed_for}, replay 3 600");
         assert_eq!(holds(&zones, &story).got, expected, "{story}");
     }
