@@ -305,10 +305,14 @@ fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity
         labels => format!("{} ({})", series.value, bellwether_text::shortened(labels, 100)),
     }));
     values.extend((raised.len() > IN_TITLE).then(|| format!("{} more", raised.len() - IN_TITLE)));
-    let side = if rule.kind == ThresholdKind::Max {
-        "above"
-    } else {
-        "below"
+    // An alert outlasts values that are only just within its limit.
+    let is_max = rule.kind == ThresholdKind::Max;
+    let is_within = |value: f64| if is_max { value < limit } else { value > limit };
+    let side = match raised.iter().any(|(_, series)| is_within(series.value)) {
+        true if is_max => "not yet well below",
+        true => "not yet well above",
+        false if is_max => "above",
+        false => "below",
     };
     let words = format!(
         "{} is {}, {side} its {level} limit of {limit}",

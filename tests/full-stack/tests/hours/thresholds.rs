@@ -51,6 +51,17 @@ impl Site {
 }
 
 #[test]
+fn an_alert_that_outlasts_a_value_just_within_its_limit_does_not_call_it_above() {
+    play(async |site| {
+        site.watch(2, ThresholdScope::Node, "deep depth").await;
+        site.depths(2, &FULL, 1).await;
+        site.depths(2, &[("sms", 1), ("mail", 98)], 1).await;
+        let title = "depth of shop on app is 98 (queue=mail), not yet well below its critical limit of 100";
+        assert_eq!((site.alert(DEEP).title.as_str(), site.duty(DEEP)), (title, CALLED));
+    });
+}
+
+#[test]
 fn one_alert_follows_its_series_through_silence_restarts_and_a_lost_threshold() {
     play(async |site| {
         site.watch(2, ThresholdScope::Node, "deep depth").await;
