@@ -163,7 +163,7 @@ fn title(parts: &[&AlertView]) -> String {
     match names.get(1..).unwrap_or_default() {
         [] => first.to_owned(),
         further => format!(
-            "{}. The same for {}",
+            "{}. It also concerns {}",
             shortened(first, FIRST_TITLE_BYTES),
             named(further)
         ),

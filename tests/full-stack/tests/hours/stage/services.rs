@@ -123,7 +123,7 @@ fn a_service_pages_ten_minutes_after_its_last_host_was_shut_down() {
         stage.expect_of_services(&[], 0);
         stage.pass_minutes(2).await;
         stage.expect_of_services(&["service_stopped:mail"], 0);
-        stage.expect_page_about("n4", "The same for mail");
+        stage.expect_page_about("n4", "It also concerns mail");
 
         stage.stop(&[1, 2, 3]).await;
         stage.start(&[1, 2, 3]).await;
@@ -157,7 +157,7 @@ fn planned_work_pages_only_when_it_is_overdue_and_a_retirement_never() {
         stage.expect_of_services(&[], 0);
         stage.pass_minutes(2).await;
         stage.expect_of_services(&["service_stopped:mail"], 0);
-        stage.expect_page_about("n4", "The same for mail");
+        stage.expect_page_about("n4", "It also concerns mail");
         assert!(!stage.pager.lock().pages.contains_key("node_stopped:n5"));
         stage.fleet.node(2).services().forget("mail", None).await;
         stage.pass_minutes(1).await;

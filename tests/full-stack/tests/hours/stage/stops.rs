@@ -25,7 +25,7 @@ fn hosts_that_stop_together_page_once_unless_they_are_silenced_or_may_stay_off()
         stage.stop(&[4, 5, 6, 7]).await;
         stage.pass_minutes(11).await;
         stage.expect_incidents(&["node_stopped:n6"], 1);
-        stage.expect_page_about("n6", "The same for n7, mail");
+        stage.expect_page_about("n6", "It also concerns n7, mail");
 
         let alerts = stage.fleet.node(2).alerts();
         alerts.acknowledge("node_stopped:n6", "ann", None, None).unwrap();
