@@ -101,10 +101,6 @@ async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_ac
         ann.run("alerts --format json").await.stdout.contains(&id)
     })
     .await;
-    assert_eq!(
-        ann.run(&format!("ack {id} --format json")).await.json()["acknowledged_by"],
-        "ann-at-home"
-    );
     let resolved = ann
         .run(&format!("ack {id} --resolution gone --format json"))
         .await
@@ -112,6 +108,10 @@ async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_ac
     assert_eq!(
         (&resolved["state"], &resolved["ack_note"]),
         (&"acknowledged".into(), &"gone".into())
+    );
+    assert_eq!(
+        ann.run(&format!("ack {id} --format json")).await.json()["acknowledged_by"],
+        "ann-at-home"
     );
     let message = format!(r#"{{"alert_id":"{id}","ack_by":"ann","resolution":"gone"}}"#);
     ann.run(&format!(
