@@ -12,6 +12,7 @@ use bellwether::{
     Delivery, Draft, Instance, MemberState, MessageId, Pattern, ReplayFrom, Subscription, Timestamp, Topic,
 };
 use bellwether_full_stack::clock;
+use bellwether_full_stack::rng::Rng;
 use bellwether_message::Source;
 use bellwether_store::Disk;
 use bellwether_store::recorded_disk::{DiskFault, Operation, RecordedDisk};
@@ -583,7 +584,12 @@ async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_only_warn_of
             .map(|(_, bytes)| bytes)
             .sum::<usize>()
     };
-    let flood = Draft::new(Topic::new("flood").unwrap(), "e").text("x".repeat(8 * 1024));
+    // Random, because history packs its files before it deletes any.
+    let mut rng = Rng::new(1);
+    let mut flood = || {
+        let text = String::from_iter((0..8 * 1024).map(|_| char::from(rng.within(32, 126) as u8)));
+        Draft::new(Topic::new("flood").unwrap(), "e").text(text)
+    };
     let sent_before = fleet.net.packets().bytes_from(4);
     for second in 0..8 {
         for host in [3, 5].into_iter().filter(|_| second == 1) {
@@ -592,7 +598,7 @@ async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_only_warn_of
             other.write_at(&vec![0; capacity * 3 / 4], 0).unwrap();
         }
         for _ in 0..512 {
-            fleet.node(4).publish(Logging, &flood).unwrap();
+            fleet.node(4).publish(Logging, &flood()).unwrap();
         }
         for host in &hosts {
             fleet.write(*host, Logging, &format!("{host}.{second}"));
