@@ -68,7 +68,12 @@ impl EndedEpochs {
 
     /// Adds the epochs of `other` before an epoch, with their times by a clock that is `ahead`.
     pub fn merge(&mut self, other: &Self, ahead: Duration, before: Epoch) {
-        self.clean_stops.extend_from_slice(&other.clean_stops);
+        let by_clock = |(index, last, latest_ms): &LastMessage| {
+            let latest = Timestamp::from_millis(*latest_ms).after(ahead);
+            (*index, *last, latest.as_millis())
+        };
+        let stops = other.clean_stops.iter();
+        (self.clean_stops).extend(stops.map(|(epoch, feeds)| (*epoch, feeds.iter().map(by_clock).collect())));
         let earlier = other.iter().filter(|(epoch, _)| *epoch < before);
         self.add(earlier.map(|(epoch, end)| (epoch, end.after(ahead))));
     }
