@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -91,9 +91,19 @@ def started(program: str, system: str, count: int, most: int) -> Iterator[Server
             command = [{OURS: program, NATS: NATS, NCHAN: "/usr/sbin/nginx"}[system], *alone.split(), *together.split() * (count > 1)]
             secret = {"SECRET_KEY_BASE": "the secret of the benchmark, which is long enough"} if count > 1 else {}
             processes.append(stack.enter_context(running(command, **secret)))
-        # The work of the start is not counted.
+        for host in hosts:
+            wait_until_listening(system, host)
+        # The servers find each other, and the work of their start is not counted.
         time.sleep(3)
         yield Servers(system, hosts, processes)
+
+
+def wait_until_listening(system: str, host: str) -> None:
+    for _ in range(150):
+        with suppress(ConnectionRefusedError), socket.create_connection((host, HTTP_PORT)):
+            return
+        time.sleep(0.1)
+    raise SystemExit(f"{system} does not listen at {host}:{HTTP_PORT}")
 
 
 def frame(kind: int, text: str) -> bytes:
