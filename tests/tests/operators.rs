@@ -100,8 +100,8 @@ async fn top_shows_all_nodes_and_doctor_reports_a_missing_one() {
 
 #[test]
 fn every_alert_in_the_table_of_the_manual_has_a_runbook() {
-    let reports = include_str!("../../crates/manual/reference/reports.md");
-    let rows = reports.lines().skip_while(|line| !line.starts_with("| `node_failure`"));
+    let page = include_str!("../../crates/manual/watching/alerts.md");
+    let rows = page.lines().skip_while(|line| !line.starts_with("| `node_failure`"));
     let cells = rows.map_while(|row| row.strip_prefix("| ")?.split(" | ").next());
     let alerts = Vec::from_iter(cells.flat_map(|cell| cell.split(", ")));
     let missing = Vec::from_iter(alerts.iter().filter(|alert| !RUNBOOKS.contains(**alert)));

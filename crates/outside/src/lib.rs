@@ -35,5 +35,5 @@ pub use self::view::EndpointView;
 
 /// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../../manual/reference/webhooks.md")]
+#[doc = include_str!("../../manual/watching/alerts.md")]
 struct Readme;

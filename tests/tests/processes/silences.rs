@@ -13,7 +13,7 @@ use bellwether_tests::program::{Finished, shell, spawn};
 use bellwether_tests::{Lab, Process, WebhookReceiver, wait_until_linked};
 use serde_json::{Value, json};
 
-const PAGE: &str = include_str!("../../../crates/manual/operations/fleet.md");
+const PAGE: &str = include_str!("../../../crates/manual/watching/alerts.md");
 
 /// A configuration with the on-call service `duty`, whose table ends with `more`.
 fn config(lab: &Lab, name: &str, pager: &WebhookReceiver, more: &str) -> PathBuf {
@@ -196,9 +196,10 @@ async fn a_threshold_for_the_mesh_names_the_nodes_that_only_store_it() {
     let old = lab.node("old").program(&earlier).start().await;
     let new = lab.node("new").seed(old.mesh()).start().await;
     wait_until_linked(&[&old, &new]).await;
-    let mut page = include_str!("../../../crates/manual/reference/metrics.md").lines();
-    let set = page.find_map(|line| line.strip_prefix("bellwether ")).unwrap();
-    for command in [set, "thresholds list"] {
+    let page = include_str!("../../../crates/manual/watching/metrics.md");
+    let (_, section) = page.split_once("## Thresholds").unwrap();
+    let set = section.lines().find_map(|line| line.strip_prefix("bellwether "));
+    for command in [set.unwrap(), "thresholds list"] {
         let names_it = async || new.run(command).await.stderr.contains("until they are upgraded: old");
         eventually("the old node is named", names_it).await;
     }

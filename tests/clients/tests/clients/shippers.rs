@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 use crate::program::{build_go, is_installed_from_conda, programs, target};
 
-const PAGE: &str = include_str!("../../../../crates/manual/operations/fleet.md");
+const PAGE: &str = include_str!("../../../../crates/manual/watching/logs.md");
 /// Has characters that JSON must escape.
 const LINE: &str = r#"disk "a\b" is full"#;
 /// Records while the node is stopped: more than a pipe and the default queue of an action of rsyslog hold.
