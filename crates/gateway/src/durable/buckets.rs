@@ -76,6 +76,9 @@ list_routes! {
     /// Without `copies`, a new bucket has `default_copies`: none at first, and two once the zone of its home has three
     /// nodes that vote.
     /// A bucket keeps its `history` and `copies` if they are left out. `changed` has each setting before and after.
+    /// `history` is the number of values to keep of each key, by default 1. A value that would exceed `max_bytes` is
+    /// refused. Values expire after `max_age_ms`, and so do the markers of removed values. If values are set with
+    /// `max_age`, the markers of expired values are kept for at most an hour.
     /// ?home text (host2) - the node that is to keep a new bucket, in place of this one
     /// body? {history?: 1..1000, max_age_ms?: count|text (30d)|null, max_bytes?: count|text (1GiB)|null, copies?: 0..4}
     /// 200 Bucket - the bucket as it is now

@@ -72,6 +72,9 @@ list_routes! {
     /// Create a work group, or replace its settings
     /// What `GET` returns can be sent back: the state in it is ignored. A group of a `stream` needs no `instance` and no
     /// `patterns`.
+    /// `later_ack_waits_ms` lists how long a worker has to answer the second and each later delivery of a job.
+    /// `newest_through` skips the stream's messages up to that number, except for the newest of each topic. The answer
+    /// has a `warning` if a new group is only in memory.
     /// body {instance?: Instance, patterns?: text (orders:*)[], stream?: text (orders)|null, after? newest_through?: count|null, begin?: text (earliest), ack_wait_ms?: count|text (30s),
     ///   max_deliveries? max_unacknowledged?: count, retry_delays_ms? later_ack_waits_ms?: (count|text (30s))[],
     ///   paused_until?: time|null, order_by?: text (level:2)|null}

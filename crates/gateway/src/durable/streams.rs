@@ -96,6 +96,9 @@ list_routes! {
     /// nodes that vote.
     /// What `GET` returns can be sent back: the state in it is ignored, and default copies stay so unless `copies` is changed.
     /// A stream keeps its `copies` and `when_full` if they are left out. `changed` has each setting before and after.
+    /// All other settings that are left out return to their defaults. With `when_done` set to `remove`, give each work
+    /// group its own topics, since the first group that finishes a message removes it. A node that has not joined its
+    /// mesh answers `not_joined`, unless `home` names that node.
     /// ?home text (host2) - the node that is to keep a new stream, in place of this one
     /// body {instance: Instance, patterns: text (orders:*)[], max_age_ms?: count|text (365d)|null,
     ///   max_bytes?: count|text (10GiB)|null, max_messages? max_messages_per_topic?: count|null,
@@ -122,6 +125,7 @@ list_routes! {
         errors BadQuery BadField UnknownStream HomeAway StreamLost TooFewCopies StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Delete a stream with all its messages
+    /// Its work groups are deleted, too.
     /// 200 {stream: text, removed: boolean} - deleted; its readers end
     DELETE "/v1/streams/{stream}" delete_stream = delete, with STREAM_NAME,
         errors BadQuery BadField UnknownStream HomeAway StreamLost TooFewCopies StreamConflict StorageFailed Stopping;
@@ -129,6 +133,7 @@ list_routes! {
     /// Remove messages of a stream for good
     /// Without parameters, all messages are removed. Their payloads begin to leave the files of the stream and its copies
     /// at once.
+    /// `may_remain_in` lists other places that may still have the payloads.
     /// ?pattern text (orders:7) - only on these topics
     /// ?through count (4711) - only up to this number
     /// ?damaged boolean - only the messages that the disk has damaged and no copy has: accepts their loss

@@ -51,6 +51,9 @@ list_routes! {
     /// An endless stream that begins with `{"started"}`; then each item is a Job. When the stream ends, the jobs
     /// without an answer are handed out again. Its last item is `{"error","reason"}` if the group is deleted, the node
     /// stops, or the client loses its access.
+    /// In a Job, `delivery` counts the attempts at its message, `pending` the messages that still wait at the node that
+    /// handed it out, and `number` is the message's number in its stream. A worker that answers nothing gets jobs at
+    /// ever longer intervals.
     /// ?capacity Capacity - maximum number of jobs without an answer; default: 1
     /// ?format 'ndjson'|'sse' - default: sse if the Accept header names it, else ndjson
     /// 200 application/x-ndjson text - lines
@@ -67,6 +70,8 @@ list_routes! {
         errors BadField UnknownGroup BadInstance BadPattern TooManyPatterns OtherGroup TooManyGroups Stopping;
 
     /// Answer jobs of a work group
+    /// A list has up to 1,000 answers. The error `not_waiting` means that the job was answered before, or was taken
+    /// from its worker, which had timed out or disconnected.
     /// body JobAnswer|JobAnswer[]
     /// 200 {job: text}|{answered failed: count, failures: {job error reason: text}[]} - the answer has arrived; for a
     ///   list, how many have

@@ -77,6 +77,15 @@ list_routes! {
     /// The Content-Type is the type of the payload. A header `Bellwether-Header-NAME` becomes a header of the message.
     /// With `ce-…` headers, or as application/cloudevents+json, the body is a CloudEvent, whose attributes replace the
     /// query. As application/x-ndjson, or with `split`, each record of the body is a message.
+    /// The answer then counts the records, and `errors` describes the first ten that failed. A line of broken JSON is
+    /// published as text, and a string in a list without its quotes. If the Content-Type is missing or names an HTML
+    /// form, the node detects whether the body is JSON, text or binary. A `warning` says why a message that looks like
+    /// an alert, a metric or a health report has no effect. The `outcome` of a peer is `confirmed`; `timed_out`, if the
+    /// peer may still get the message; or `lost`, if the peer has stopped or restarted, or the message has left the
+    /// backlog. In an instance with copies, the nodes that keep them confirm instead of the nodes with subscribers. The
+    /// error `too_few_peers` means that `confirm` asks for more nodes than can confirm, `no_responders` that nobody
+    /// subscribes to a message with `reply_to`, and `no_room` that subscribers had no room within `wait`, or that the
+    /// disk is too slow.
     /// {instance} Instance - the instance to publish in
     /// {topic} text<240> (orders:new) - levels joined by `:`, at most 16, without wildcards
     /// ?event text<128> - the event tag; default: `message`
@@ -109,6 +118,11 @@ list_routes! {
     /// As application/x-ndjson: any number of lines, each a MessageLine. The answer has a line for each, in order, sent
     /// while the body is still being read, and ends with `{"done":{"published","failed"}}`. A client must read while it
     /// writes. As CloudEvents: one, or a list of at most 10,000. With `ce-…` headers the body is the data of one event.
+    /// In an error for a line, `line` counts from 1, empty lines included. The parameters in the query are defaults for
+    /// all lines. The attributes of a CloudEvent become parts of the message: `type` the event tag, `subject` the
+    /// topic, `instance` the instance, `source` the originating node if it is a valid name, and `datacontenttype` the
+    /// content type. `correlationid`, `causationid` and `schemaversion` become the fields of these names. Any other
+    /// attribute becomes a header such as `ce-id`, and is delivered as an attribute again.
     /// header bellwether-slow-down 'true' - lines beyond the client's rate wait, and are not refused
     /// header ce-specversion '1.0' - for a CloudEvent in headers
     /// header ce-id text<256> - for a CloudEvent in headers

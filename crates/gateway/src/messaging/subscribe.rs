@@ -34,6 +34,15 @@ list_routes! {
     /// server-sent events with the same JSON; or a CloudEvent per line. It ends with `{"error","reason"}` if the client
     /// loses its access. With `presence`, it also has `{"presence"}`, a Presence that replaces the client's list, and
     /// `{"presence_change"}`.
+    /// A CloudEvent also has `messageid`, `reportingnode` and `originatingnode`, and `topic` if that differs from
+    /// `subject`. Of the message's headers it has only `traceparent`, `tracestate` and those that begin with `ce-`.
+    /// Notices are CloudEvents whose `type` begins with `dev.bellwether.`. Outside `logging`, `text` is searched for in
+    /// the topic, the event tag and the payload. Give only one of `host` and `origin`. With `last` or `until`, `from`
+    /// can only be a time, and by default all history is read. With `until`, items have no cursors. For `last`, a node
+    /// keeps up to 64 MiB of one search, and 128 MiB of all searches; older matches become a gap. A `record` has `time`
+    /// if the log record states one, `matched` if the search has found its text in another field, and `continues` if it
+    /// is a further line of an error. `{"gap_times":{NODE:{"last","missing":[{"epoch","first","after","before"}]}}}`
+    /// has the time of each node's last message, and the times of the messages before and after each gap or crash.
     /// ?pattern! text[] (alerts/*) - instance/pattern, at most 256 times
     /// ?format 'ndjson'|'sse'|'cloudevents' - default: sse if the Accept header names it, else ndjson
     /// ?from text (last:10) - live, earliest, last:N, id:ID or time:RFC3339

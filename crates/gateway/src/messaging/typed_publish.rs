@@ -44,6 +44,11 @@ list_routes! {
     /// Publish a typed message
     /// The body is its JSON object; missing fields are filled in. A header `Bellwether-Header-NAME` becomes a header of
     /// the message. For 422, `fields` lists the invalid ones.
+    /// Its `reason` names the first rule that is broken: `missing_fields`; `invalid_fields`, `invalid_node_fields` or
+    /// `invalid_timestamp`; `unknown_words`, for a value that is not in its field's list; or `invalid_payload`, if the
+    /// JSON is not an object. For an event type, the reason is `schema_mismatch`, and `fields` has up to 20 JSON
+    /// Pointers. With a repeated idempotency key, the answer has the values that were filled in the first time, unless
+    /// the first message is still delayed, is on an unreachable node, or is no longer retained.
     /// ?topic text<240> - default: the topic of the type
     /// 200 PublishedMessage - published
     /// 202 PublishedMessage|PublishedLater - published, but not confirmed as requested; or published later

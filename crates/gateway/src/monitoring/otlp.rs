@@ -23,6 +23,11 @@ list_routes! {
     /// Publish the logs of OpenTelemetry
     /// OTLP over HTTP. Each record becomes a LogEntry on `logs:SERVICE:LEVEL` in `logging`. The answer has the encoding of
     /// the request.
+    /// The severity becomes `level`: TRACE is `debug`, FATAL is `critical`, and a missing one is `info`, with
+    /// `level_absent` in `metadata`. The record's body becomes `message`, as JSON if it is not a string, and the name
+    /// of the logger becomes `module`. `metadata` has the attributes, and `service`, `resource`, `trace_id`, `span_id`
+    /// and `event_name`. An attribute with one of these names gets `_` appended. The trace and the span also become the
+    /// message's `traceparent`.
     /// header idempotency-key text - recognizes the records when the request is repeated within two minutes
     /// body {resourceLogs?: object[]}
     /// body application/x-protobuf binary

@@ -37,6 +37,12 @@ list_routes! {
     /// The body is one event, with the types and headers of `POST /v1/publish/{instance}/{topic}`. A JSON list or
     /// application/x-ndjson has up to 1,000 events, each a StreamEvent; a list of CloudEvents likewise. The answer
     /// comes once all are on disk. If the version is another one, the error has the present `version`.
+    /// To append one event whose payload is a list, wrap it: `[{"payload":[1,2]}]`. Subscribers get each event with its
+    /// stream and number in `appended-as` among its headers. After `home_away` (no home has answered in time) and
+    /// `too_few_copies` (too few nodes with a copy have answered for five seconds), nothing was appended. After
+    /// `unknown_outcome` and `not_stored`, the events may be appended: repeat the request with the same idempotency
+    /// key. `stream_lost` means that the home has lost the stream's files, `stream_full` that the stream or all streams
+    /// of its home have reached their limit, and `stream_conflict` that a setting such as `sealed` forbids the request.
     /// {topic} text<240> (orders:7) - a topic of the stream
     /// ?expect! text (0) - the topic's version, which is the number of events that it has had: 0 for a new topic; or
     ///   `any`

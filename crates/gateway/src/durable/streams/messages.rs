@@ -42,6 +42,9 @@ list_routes! {
     /// with `{"error","reason"}` if the stream is deleted or set back, or the client loses its access.
     /// `removed` names messages that were removed before they were read, and `beyond_end` a position that the stream has
     /// not reached: fields of a page, items of an endless stream.
+    /// The range in `removed` may include topics that were not selected. `replaced` is true if each message was only
+    /// replaced by a newer one on its topic, and `damaged` names messages that the disk has damaged. A message that was
+    /// published, not appended, has its first id in `origin-id` among its headers.
     /// ?pattern text[] (orders:7) - only on these topics, at most 256 times
     /// ?after count (4711) - only after this number; default: from the first message on
     /// ?lineage text (00000000000000a7-19b76daa800) - as it came with that number; refuses one that was given again
