@@ -2,7 +2,7 @@
 //!
 //! It only translates: requests become calls of a [`Node`](bellwether::Node), and deliveries become lines of JSON. It
 //! stores no messages and decides nothing about them, so stopping or flooding it does not harm the mesh. No handler
-//! blocks its thread. The manual (`reference/http.md`) has the paths, and an example.
+//! blocks its thread. The manual (`reference/http.md`) has an example.
 
 mod api;
 mod durable;

@@ -1,4 +1,4 @@
-//! CloudEvents 1.0 that clients publish as messages. The manual (`reference/http.md`) lists the attributes.
+//! CloudEvents 1.0 that clients publish as messages. The OpenAPI description lists the attributes.
 //!
 //! Attributes in headers (`ce-type`, `ce-source`, …) are percent-encoded, also in quotes; the body is the data. In a
 //! JSON event the data is in `data` or `data_base64`. Attributes that are integers or booleans there are listed in the

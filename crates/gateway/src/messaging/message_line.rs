@@ -1,5 +1,5 @@
 //! The JSON format of a message to publish: a line of a [batch](crate::messaging::batch), a frame of a [socket](crate::messaging::socket), or
-//! an event that is [appended](crate::durable::streams::append) to a stream. The manual (`reference/http.md`) lists the
+//! an event that is [appended](crate::durable::streams::append) to a stream. The OpenAPI description lists the
 //! fields.
 
 use std::borrow::Cow;

@@ -11,7 +11,7 @@
 //! | `application/x-ndjson`, or any with `?split` | `/{instance}/{topic}` | has a payload per line or item: [`records`] |
 //! | `application/x-ndjson` | `/v1/publish` | is a message per line: [`batch`] |
 //!
-//! The manual (`reference/http.md`) lists the parameters and answers.
+//! The OpenAPI description lists the parameters and answers.
 
 use std::num::NonZeroU16;
 
