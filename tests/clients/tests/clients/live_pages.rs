@@ -124,7 +124,7 @@ async fn the_board_stays_right_through_an_expired_token_a_rolling_restart_and_a_
         TcpStream::connect(format!("127.0.0.1:{port}")).await.is_ok()
     })
     .await;
-    let to_backend = block("examples/board/README.md", "nginx").replace(":3000", &format!(":{port}"));
+    let to_backend = location_of_the_backend().replace(":3000", &format!(":{port}"));
     let (_nginx, site) = start_nginx(&lab, &[at_a, at_b], &to_backend).await;
 
     node_js_with_orders("board.mjs", &[format!("http://{site}")], async |verb, name| {
@@ -143,6 +143,15 @@ async fn the_board_stays_right_through_an_expired_token_a_rolling_restart_and_a_
         wait_until_linked(&nodes).await;
     })
     .await;
+}
+
+/// The last location in the board's `nginx.conf`. The location before it must be the one that the manual prints.
+fn location_of_the_backend() -> String {
+    let config = std::fs::read_to_string(Path::new(MANUAL).join("examples/board/nginx.conf")).unwrap();
+    let (before, rest) = config.split_once("location / {").unwrap();
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words(before).ends_with(&words(&block("live-pages.md", "nginx"))));
+    format!("location / {{{}}}", rest.split_once('}').unwrap().0)
 }
 
 /// Writes the configuration of a node. Returns it with the address of the listener for the proxy.

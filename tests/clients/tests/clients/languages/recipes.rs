@@ -55,6 +55,25 @@ async fn the_cache_is_right_during_and_after_the_silence_and_the_crash_of_a_node
 }
 
 #[tokio::test]
+async fn the_example_of_the_cache_prints_the_price_that_another_program_has_set() {
+    let lab = Lab::default();
+    let nodes = [lab.node("a").start().await];
+    save(&lab, &nodes, ("../recipes", "A cache"), "cache.py");
+    let page = include_str!("../../../../../crates/manual/recipes.md");
+    let mut programs = page.split("```").filter_map(|block| block.strip_prefix("python\n"));
+    let example = programs.find(|code| code.contains("from cache import"));
+    let file = lab.write("price.py", example.expect("the page has it"));
+    let start = |price: &str| {
+        let mut command = Command::new(installed().join("python/bin/python"));
+        Running::start(command.arg("-u").arg(&file).arg(price).current_dir(lab.folder()))
+    };
+    let mut first = start("10");
+    first.until("10\n", 2).await;
+    let _second = start("12");
+    first.until("12\n", 1).await;
+}
+
+#[tokio::test]
 async fn a_request_gets_its_reply() {
     let lab = Lab::default();
     let [a, _b] = lab.two().await;
