@@ -14,7 +14,7 @@ use bellwether::audit::Change;
 use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credentials, LimitExceeded, Session};
 use bellwether_delivery::{Reason, Refusal, Transport, refuse_user};
 
-use crate::http::credentials::take_token;
+use crate::http::credentials::{has_query_token, misplaced_token, take_token};
 
 /// The authenticated client of a request. Handlers take it as an argument. Its session, and with it the usage that
 /// counts towards the client's limits, lasts as long as a handler keeps a clone.
@@ -89,6 +89,7 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
         .copied()
         .unwrap_or(Transport::Tcp);
     let is_open = OPEN_PATHS.contains(&request.uri().path());
+    let had_query_token = has_query_token(&request);
     let token = match take_token(&mut request) {
         // An open node requires no credentials. A proxy may pass on credentials that it has requested for itself.
         Err(_) if peer != Transport::Team && access.is_open() => Ok(None),
@@ -104,7 +105,10 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
     }
     let is_operator = is_from_operator(request.uri(), request.headers());
     let session = token.and_then(|token| {
-        let caller = peer.authenticate(&access, token.as_deref())?;
+        let caller = match peer.authenticate(&access, token.as_deref()) {
+            Err(_) if had_query_token && token.is_none() => return Err(misplaced_token()),
+            caller => caller?,
+        };
         if caller.user_name().is_some() {
             let is_below = |path| {
                 request

@@ -19,6 +19,24 @@ pub(crate) fn take_token(request: &mut Request) -> Result<Option<String>, Refusa
     Ok(in_header.or(in_query.filter(|_| may_use_query_token(request))))
 }
 
+/// Whether the target of a request has a token, which [`take_token`] removes.
+pub(crate) fn has_query_token(request: &Request) -> bool {
+    let query = request.uri().query().unwrap_or_default();
+    query.split('&').any(|pair| is_token(&pair))
+}
+
+/// The refusal of a request whose only token is in its query, where it was not accepted.
+pub(crate) fn misplaced_token() -> Refusal {
+    unauthenticated(
+        "this node requires a token in the header `Authorization: Bearer TOKEN`; `?token=TOKEN` is only for \
+         WebSockets, and for server-sent events with `Accept: text/event-stream`",
+    )
+}
+
+fn is_token(pair: &&str) -> bool {
+    pair.split('=').next() == Some(TOKEN)
+}
+
 /// The token in the header `Authorization`.
 pub(crate) fn bearer(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
     let mut all = headers.get_all(AUTHORIZATION).iter();
@@ -55,11 +73,7 @@ fn may_use_query_token(request: &Request) -> bool {
 
 /// Removes `token` from the query of any request and returns it.
 fn take_query_token(request: &mut Request) -> Option<String> {
-    let query = request.uri().query()?;
-    let is_token = |pair: &&str| pair.split('=').next() == Some(TOKEN);
-    if !query.split('&').any(|pair| is_token(&pair)) {
-        return None;
-    }
+    let query = request.uri().query().filter(|_| has_query_token(request))?;
     let token = query.split('&').find(is_token).and_then(|pair| pair.split_once('='));
     let token = token.map(|(_, token)| token.to_owned());
     let rest: Vec<&str> = query.split('&').filter(|pair| !is_token(pair)).collect();
