@@ -60,6 +60,39 @@ impl Colleague {
 }
 
 #[tokio::test]
+async fn a_colleague_gets_a_link_for_each_host_to_which_a_page_may_lead() {
+    let lab = Lab::default();
+    let ((url_of_a, at_a), (url_of_b, at_b)) = (
+        Colleague::at_named(&lab, "a").await,
+        Colleague::at_named(&lab, "b").await,
+    );
+    let a = lab.node("a").with_integration().config(&at_a.config).start().await;
+    let node = |name| lab.node(name).with_integration().seed(a.mesh());
+    let b = node("b").config(&at_b.config).start().await;
+    let c = node("c").config(&lab.write("c.toml", "[access]")).start().await;
+    let new = async |node: &Process, link: &str| {
+        let mut new = node.command("token");
+        new.args(format!("new --name ann --role viewer {link}").split(' '));
+        Finished::of(new.env("SECRET_KEY_BASE", lab.secret())).await
+    };
+    // The host c has no `team_url`, and serves nobody without a token.
+    let with_url = format!("--link {url_of_b}");
+    for (node, link, own, other) in [
+        (&b, &*with_url, &url_of_b, &url_of_a),
+        (&c, "--link", &url_of_a, &url_of_b),
+    ] {
+        let made = patiently("the links of both hosts", async || {
+            Some(new(node, link).await).filter(|made| made.stderr.contains(other.as_str()))
+        })
+        .await;
+        made.expect(0, &[]);
+        let rest = made.stdout.strip_prefix(own.as_str()).unwrap();
+        assert_eq!(rest.lines().count(), 1);
+        assert_eq!(made.stderr.split_once('\n').unwrap().1, format!("{other}{rest}"));
+    }
+}
+
+#[tokio::test]
 async fn the_page_about_a_lost_host_links_to_a_running_node_where_an_operator_acknowledges() {
     let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);
     let ((url_of_a, lost), (url_of_b, ann)) = (

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::program::fake_node::FakeNode;
 use crate::program::node::RunningNode;
 use crate::program::run::{Run, bellwether, run, words};
 
@@ -111,6 +112,29 @@ fn a_revoked_token_is_on_the_list_once() {
     assert_eq!(text.lines().count(), 2, "{text}");
     assert!(!text.contains("bwt1_"), "{text}");
     revoke("deadbeef", "").expect(2, &[]);
+}
+
+#[test]
+fn a_link_needs_no_node_stands_for_its_token_and_warns_if_it_gives_no_rights() {
+    let new = format!(
+        "token new --name ann --link https://a.example --node {}",
+        FakeNode::bind().url
+    );
+    with_secret(&words(&new)).expect(0, &["warning: this link gives no rights", "--role viewer"]);
+    let made = with_secret(&words(&format!("{new} --role viewer")));
+    made.expect(0, &["no links for other hosts", "cannot reach a node"]);
+    assert!(!made.stderr.contains("warning"), "{made:?}");
+    let link = made.stdout.trim_end();
+    let (shown, json) = show(link.strip_prefix("https://a.example/dashboard#token=").unwrap());
+    assert_eq!(show(link).0.output(), shown.stdout);
+
+    let folder = TempDir::new().unwrap();
+    let list = folder.path().join("revoked");
+    let both = format!("{link}\n{}\n", link.replace("a.example", "b.example"));
+    for (given, input) in [(link, ""), ("-", both.as_str())] {
+        let revoked = with_stdin(&["token", "revoke", given, "--file", list.to_str().unwrap()], input);
+        assert_eq!(revoked.output().trim_end(), json["id"]);
+    }
 }
 
 /// A node with this configuration, the secret and a listener of each kind, and the folder of its files.

@@ -16,7 +16,7 @@ use crate::routes::list_routes;
 // An invalid name has the status of `UnknownType`.
 list_routes! {
     /// Who the client is, and what it may do about alerts
-    /// 200 {name: text|null, may_acknowledge may_silence: boolean, expires_at: time|null} - `name` and `expires_at` are null without a verified token. A token that has asked raises no alert before it expires
+    /// 200 {name: text|null, may_acknowledge may_silence: boolean, expires_at: time|null, team_urls: text[]} - `name` and `expires_at` are null without a verified token. A token that has asked raises no alert before it expires. `team_urls` are those of the running nodes, to which pages link; the list is empty without the right `look`
     GET "/v1/me" me = me, errors BadQuery;
 
     /// The names that are blocked
@@ -35,14 +35,16 @@ list_routes! {
     DELETE "/v1/blocked/{name}" unblock_name = unblock, errors BadQuery UnknownType UnknownBlock;
 }
 
-async fn me(Call { client, .. }: Call) -> Response {
+async fn me(Call { api, client, .. }: Call) -> Response {
     let now = Timestamp::now();
     client.note_personal_use();
+    let team_urls = client.has_look_permission().then(|| api.node.alerts().team().urls());
     json(&json!({
         "name": client.token_name(),
         "expires_at": client.expires_in(now).map(|left| now.after(left)),
         "may_acknowledge": client.has_topic_permission(Instance::Alerts, ACKNOWLEDGEMENTS),
         "may_silence": client.has_silence_permission(),
+        "team_urls": Vec::from_iter(team_urls.into_iter().flatten().map(|(_, url)| url)),
     }))
 }
 

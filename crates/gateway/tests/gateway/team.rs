@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use bellwether_access::{Access, Policy, Role};
+use bellwether_access::{Access, Grant, Policy, Role};
 use bellwether_gateway::{Gateway, TeamListener};
 use bellwether_tests::Client;
 use bellwether_tests::deadline::until;
@@ -78,7 +78,11 @@ async fn only_the_team_listener_asks_for_a_token_and_takes_its_name() {
         stranger
             .get("/metrics")
             .await
-            .expect_error("401 unauthenticated", "requires a token");
+            .expect_error("401 unauthenticated", "requires a token; make one");
+        stranger
+            .get(&format!("/metrics?token={}", named_token("ann", 2, all_rights())))
+            .await
+            .expect_error("401 unauthenticated", "`Authorization: Bearer TOKEN`");
         for method in ["GET", "POST"] {
             let polled = stranger.send(method, "/socket/longpoll?vsn=2.0.0", &[], "").await;
             assert_eq!(polled.json()["status"], 403);
@@ -132,7 +136,7 @@ async fn each_role_may_do_its_work_and_no_more() {
         assert!(me.as_object_mut().unwrap().remove("expires_at").unwrap().is_string());
         assert_eq!(
             me,
-            json!({"name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0})
+            json!({"name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0, "team_urls": []})
         );
     }
     let mut operator = server.client_with(&Role::Operator.grant()).await;
@@ -140,6 +144,19 @@ async fn each_role_may_do_its_work_and_no_more() {
         let answer = operator.post("/v1/alerts/y/acknowledge", "", body).await;
         assert_eq!(answer.json()["acknowledged_by"], by);
     }
+}
+
+#[tokio::test]
+async fn only_a_client_that_may_look_learns_where_the_team_signs_in() {
+    let (server, _) = team_server(Policy::open()).await;
+    let (team, url) = (server.node.alerts().team(), "https://a.example:7443");
+    let announcing = tokio::spawn(async move { team.announce(url.to_owned()).await });
+    until("the URL is known", || !server.node.alerts().team().urls().is_empty()).await;
+    for (grant, urls) in [(Role::Viewer.grant(), json!([url])), (Grant::default(), json!([]))] {
+        let me = server.client_with(&grant).await.get("/v1/me").await.json();
+        assert_eq!(me["team_urls"], urls);
+    }
+    announcing.abort();
 }
 
 #[tokio::test]

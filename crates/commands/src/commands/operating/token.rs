@@ -1,13 +1,13 @@
 //! `bellwether token`: creates, inspects and revokes access tokens, and blocks their names.
 
 mod block;
+mod link;
 mod revoke;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use bellwether::Config;
 use bellwether::config::TeamUrl;
 use bellwether_access::{Claims, Grant, MAX_TOKEN_AGE, MAX_TOKEN_BYTES, Permission, Role, TokenId};
 use bellwether_message::Timestamp;
@@ -21,6 +21,7 @@ use self::revoke::Revoke;
 use crate::ask::NodeOptions;
 use crate::commands::operating::secret::random_bytes;
 use crate::commands::operating::start::token_keys;
+use crate::connect::ConnectOptions;
 use crate::duration;
 use crate::failure::{Failure, print_warnings};
 use crate::output;
@@ -71,7 +72,8 @@ struct New {
     /// Rights for a person; further options add to them
     #[arg(long, ignore_case = true)]
     role: Option<RoleName>,
-    /// Print a link that signs in to the dashboard at this URL [default: `team_url` of the configuration]
+    /// Print a link that signs in to the dashboard at this URL, and on standard error the links for the other hosts
+    /// [default: `team_url` of the configuration]
     #[arg(long, value_name = "URL")]
     link: Option<Option<TeamUrl>>,
     /// Topics that the holder may publish to, such as `metrics:*`; repeatable
@@ -98,6 +100,8 @@ struct New {
     /// Lifetime of the token, at most `365d`
     #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = lifetime)]
     expires: Duration,
+    #[command(flatten)]
+    node: ConnectOptions,
     #[command(flatten)]
     secret: SecretOptions,
 }
@@ -138,8 +142,8 @@ struct SecretOptions {
 }
 
 impl SecretOptions {
-    fn resolve(&self) -> Result<Config, Failure> {
-        Settings::of_secret(self.config.clone(), self.cluster.clone(), self.secret_file.clone()).resolve()
+    fn settings(&self) -> Settings {
+        Settings::of_secret(self.config.clone(), self.cluster.clone(), self.secret_file.clone())
     }
 }
 
@@ -153,12 +157,9 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 
 impl New {
     fn run(self) -> Result<(), Failure> {
-        let config = self.secret.resolve()?;
+        let settings = self.secret.settings();
+        let config = settings.resolve()?;
         let keys = token_keys(&config)?.ok_or_else(no_secret)?;
-        let url = self
-            .link
-            .map(|given| given.or(config.team_url).ok_or_else(no_url))
-            .transpose()?;
         let grant = Grant {
             allow_publish: self.allow_publish,
             allow_subscribe: self.allow_subscribe,
@@ -171,22 +172,17 @@ impl New {
         let allowed = grant.allow_publish.iter().chain(&grant.allow_subscribe);
         print_warnings(allowed.filter_map(|permission| permission.pattern().wildcard_warning()));
         let grant = self.role.map(RoleName::grant).unwrap_or_default().with(&grant);
+        if self.link.is_some() {
+            print_warnings(link::warning(&self.name, &grant));
+        }
         let id = TokenId::new(random_bytes()?);
         let claims = Claims::new(id, &self.name, grant, Timestamp::now(), self.expires);
         let token = keys.sign(claims.map_err(Failure::usage)?).map_err(Failure::usage)?;
-        output::print(match url {
-            // A browser sends nothing behind `#`, so the token is in no log.
-            Some(url) => format!("{url}/dashboard#token={token}"),
-            None => token,
-        })
+        match self.link {
+            Some(url) => link::print(&token, url.or(config.team_url), &self.node.or_node_of(&settings)),
+            None => output::print(token),
+        }
     }
-}
-
-fn no_url() -> Failure {
-    Failure::usage(anyhow!(
-        "--link needs the `team_url` of a node, but these settings have none; name that node's file with --config, or \
-         write --link https://HOST:PORT"
-    ))
 }
 
 fn no_secret() -> Failure {
@@ -199,7 +195,7 @@ fn no_secret() -> Failure {
 /// Print the contents of a token as JSON and verify it with the cluster secret (exit code 1 if it is not valid)
 #[derive(Debug, Args)]
 struct Show {
-    /// Token, or `-` to read it from standard input
+    /// Token or sign-in link, or `-` to read it from standard input
     #[arg(value_name = "TOKEN", allow_hyphen_values = true)]
     given: String,
     #[command(flatten)]
@@ -219,7 +215,7 @@ struct TokenJson {
 
 impl Show {
     fn run(self) -> Result<(), Failure> {
-        let keys = token_keys(&self.secret.resolve()?)?;
+        let keys = token_keys(&self.secret.settings().resolve()?)?;
         let token = read_token_arg(&self.given)?;
         let claims = Claims::read_unverified(&token).map_err(|err| Failure::new(err.to_string()))?;
         let shown = TokenJson {
@@ -244,13 +240,13 @@ impl Show {
 }
 
 /// Returns the token from the command line or, for `-`, reads it from standard input, where process lists do not show
-/// it.
+/// it. A sign-in link stands for its token.
 fn read_token_arg(token: &str) -> Result<String, Failure> {
     if token != "-" {
-        return Ok(unquote(token).to_owned());
+        return Ok(link::token_in(unquote(token)).to_owned());
     }
     let context = "cannot read the token from standard input";
     // UTF-16 takes twice the size.
     let bytes = read_from(std::io::stdin().lock(), 4 * MAX_TOKEN_BYTES).context(context)?;
-    Ok(unquote(&decode(&bytes).context(context)?).to_owned())
+    Ok(link::token_in(unquote(&decode(&bytes).context(context)?)).to_owned())
 }

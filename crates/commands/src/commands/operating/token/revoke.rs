@@ -20,7 +20,7 @@ const MODE: u32 = 0o644;
 /// Add a token to the list of revoked tokens; nodes notice within a second
 #[derive(Debug, Args)]
 pub(super) struct Revoke {
-    /// Token or its ID, or `-` to read either from standard input
+    /// Token, its ID or a sign-in link, or `-` to read it from standard input
     #[arg(value_name = "ID|TOKEN", allow_hyphen_values = true)]
     given: String,
     /// List of revoked tokens: the file that `access.revoked_tokens` names in the nodes' configuration
