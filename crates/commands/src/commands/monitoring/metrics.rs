@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bellwether_client::Path;
-use bellwether_message::NodeId;
 use bellwether_message::views::roster::span;
 use bellwether_message::views::trends::{ListedSeries, MAX_POINTS, SeriesList};
+use bellwether_message::{Instance, NodeId};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -34,6 +34,9 @@ pub(crate) struct Metrics {
     /// Names of the series; `*` at the end matches any rest [default: all]
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     names: Vec<String>,
+    /// On a terminal, also list the series about the bus itself: messages of the instances, and round trips between nodes
+    #[arg(long)]
+    all: bool,
     /// Only series of this host; repeatable, or with commas
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     hosts: Vec<String>,
@@ -63,14 +66,29 @@ impl Metrics {
         block_on(async {
             let client = self.node.connect_with_timeout(ANSWER_WITHIN).await?;
             let answer = self.node.send(&client, Method::Get, &self.path(), "").await?;
-            let list: SeriesList = answer.parse()?;
+            let mut list: SeriesList = answer.parse()?;
+            let found = list.series.len();
+            if self.hides_bus() {
+                list.series.retain(|series| !is_of_bus(series));
+            }
             answer.print(|| self.print(&list))?;
+            if let hidden @ 1.. = found - list.series.len() {
+                print_stderr(format_args!(
+                    "note: series about the bus itself: {hidden}. `--all` lists them"
+                ));
+            }
             print_warnings(warnings(&list));
-            match list.series.is_empty() && self.selectors().iter().any(|(_, given)| given.is_some()) {
-                true => Err(Failure::new("no series matches; `bellwether metrics` lists all")),
+            match found == 0 && self.selectors().iter().any(|(_, given)| given.is_some()) {
+                true => Err(Failure::new("no series matches; `bellwether metrics --all` lists all")),
                 false => Ok(()),
             }
         })
+    }
+
+    /// Scripts get all series, and so does a person who selects some by name or component.
+    fn hides_bus(&self) -> bool {
+        let is_asked_for = self.all || !self.names.is_empty() || !self.components.is_empty();
+        !is_asked_for && self.node.format() == Format::Text && output::columns().is_some()
     }
 
     fn selectors(&self) -> [(&'static str, Option<String>); 5] {
@@ -151,6 +169,20 @@ impl Metrics {
     }
 }
 
+/// Whether a node reports the series about its own instances or links. The dashboard has the same rule.
+fn is_of_bus(series: &ListedSeries) -> bool {
+    let is_instance = |name: &str| Instance::ALL.iter().any(|instance| instance.name() == name);
+    let name = series.name.as_str();
+    let is_count = name.rsplit_once('_').is_some_and(|(instance, what)| {
+        is_instance(instance) && ["published", "delivered", "forwarded", "received"].contains(&what)
+    });
+    let is_of_buffers = name.split('.').next() == Some("queue_depth") || name.starts_with("dropped_");
+    series.labels.is_empty()
+        && (name.starts_with("round_trip:")
+            || is_count && series.component.is_empty()
+            || is_of_buffers && is_instance(&series.component))
+}
+
 fn warnings(list: &SeriesList) -> Vec<String> {
     let joined =
         |nodes: &[NodeId]| (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", "));
@@ -221,6 +253,28 @@ mod tests {
         assert_eq!(plot(&[Some(0.0), Some(0.0)]), "▁▁");
         assert_eq!(plot(&[Some(50.0), Some(50.1)]), "██");
         assert_eq!(plot(&[Some(f64::MIN), Some(f64::MAX)]), "▁█");
+    }
+
+    #[test]
+    fn a_series_of_a_program_is_not_taken_for_one_of_the_bus() {
+        for (name, component, labels, expected) in [
+            ("round_trip:b", "avg", "", true),
+            ("events_forwarded", "", "", true),
+            ("queue_depth", "events", "", true),
+            ("queue_depth.deepest", "events", "", true),
+            ("dropped_slow_subscriber", "logging", "", true),
+            ("orders_received", "", "", false),
+            ("events_received", "shop", "", false),
+            ("queue_depth", "shop", "", false),
+            ("queue_depth", "events", r#""queue":"mail""#, false),
+            ("bellwether.network_received", "", "", false),
+        ] {
+            let json = format!(
+                r#"{{"name":"{name}","component":"{component}","labels":{{{labels}}},"host":"a","topic":"t",
+                    "reporting_node":"a","unit":""}}"#
+            );
+            assert_eq!(is_of_bus(&serde_json::from_str(&json).unwrap()), expected, "{json}");
+        }
     }
 
     #[test]
