@@ -18,6 +18,12 @@ const MIN_TEXT_WIDTH: usize = 20;
 #[derive(Clone, Copy)]
 pub(crate) struct Columns(pub(crate) &'static str);
 
+impl Columns {
+    fn of(self, rows: &[Value]) -> Vec<TextColumn> {
+        self.0.split(' ').map(|each| column(each, rows)).collect()
+    }
+}
+
 fn column(column: &str, rows: &[Value]) -> TextColumn {
     let mut parts = column.split('=');
     let title = parts.next().unwrap_or_default();
@@ -34,8 +40,27 @@ fn column(column: &str, rows: &[Value]) -> TextColumn {
 
 /// Formats rows; an unknown or absent value is `-`. `width` is the terminal's, if there is one.
 pub(crate) fn render(columns: Columns, rows: &[Value], paint: Paint, width: Option<usize>) -> String {
-    let columns: Vec<_> = columns.0.split(' ').map(|each| column(each, rows)).collect();
-    lay_out(&columns, |_| None, paint, width)
+    lay_out(&columns.of(rows), |_| None, paint, width)
+}
+
+/// Formats rows so that each stays in one place: as one table if that fits, else [as blocks](render_blocks).
+pub(crate) fn render_unsplit(columns: Columns, rows: &[Value], paint: Paint, width: usize) -> String {
+    match total(columns.of(rows).iter().map(|column| column.narrowest)) <= width {
+        true => render(columns, rows, paint, Some(width)),
+        false => render_blocks(columns, rows, paint, Some(width)),
+    }
+}
+
+/// Formats each row as a block of lines, with the title of a column and its value in each.
+pub(crate) fn render_blocks(columns: Columns, rows: &[Value], paint: Paint, width: Option<usize>) -> String {
+    let columns = columns.of(rows);
+    let turned = |row: usize| {
+        let cells = columns[1..].iter().map(|column| column.cells[row].clone());
+        TextColumn::new(&columns[0].cells[row], cells.collect(), false)
+    };
+    let width = width.unwrap_or(usize::MAX);
+    let block = |row| side_by_side(&[&turned(0), &turned(row)], &|_| None, paint, width);
+    Vec::from_iter((1..=rows.len()).map(block)).join("\n")
 }
 
 /// Prints rows on standard output, as a table or as JSON.
@@ -114,24 +139,24 @@ pub(crate) fn lay_out(
             None => tables.push(vec![column]),
         }
     }
+    Vec::from_iter(tables.iter().map(|table| side_by_side(table, &colour, paint, width))).join("\n")
+}
+
+/// Formats one table, even if it is wider than `width`.
+fn side_by_side(table: &[&TextColumn], colour: &dyn Fn(usize) -> Option<Colour>, paint: Paint, width: usize) -> String {
     let mut text = String::new();
-    for (nth, table) in tables.iter().enumerate() {
-        if nth > 0 {
-            text.push('\n');
-        }
-        let widths = widths(table, width);
-        for row in 0..table[0].cells.len() {
-            let colour = match row {
-                0 => Some(Colour::Bold),
-                row => colour(row - 1),
-            };
-            for line in lines(table, &widths, row) {
-                match colour {
-                    Some(colour) => text.push_str(&paint.paint(colour, line)),
-                    None => text.push_str(&line),
-                }
-                text.push('\n');
+    let widths = widths(table, width);
+    for row in 0..table[0].cells.len() {
+        let colour = match row {
+            0 => Some(Colour::Bold),
+            row => colour(row - 1),
+        };
+        for line in lines(table, &widths, row) {
+            match colour {
+                Some(colour) => text.push_str(&paint.paint(colour, line)),
+                None => text.push_str(&line),
             }
+            text.push('\n');
         }
     }
     text
@@ -235,6 +260,26 @@ mod tests {
              a       1763722345123  yes  slow=2   -\n\
              node-b              7  no   -        a:*, b\n\
              c                   8  yes  -        -\n"
+        );
+    }
+
+    #[test]
+    fn an_unsplit_table_that_does_not_fit_becomes_a_block_for_each_row() {
+        let rows: Vec<Value> = serde_json::from_str(
+            r#"[{"id":"9f86d081884c7d65","title":"the disk of db-1 will be full in an hour"},{"id":"0a41"}]"#,
+        )
+        .unwrap();
+        let columns = Columns("ALERT=id TITLE");
+        let at = |width| render_unsplit(columns, &rows, Paint::NONE, width);
+        assert_eq!(at(38), render(columns, &rows, Paint::NONE, Some(38)));
+        assert_eq!(
+            at(37),
+            "ALERT  9f86d081884c7d65\n\
+             TITLE  the disk of db-1 will be full\n\
+             \x20      in an hour\n\
+             \n\
+             ALERT  0a41\n\
+             TITLE  -\n"
         );
     }
 

@@ -70,16 +70,21 @@ pub(crate) struct PrintOptions {
     /// begin with what has happened on a terminal [default: plain]
     #[arg(long, display_order = SHARED_OPTIONS_ORDER, value_enum)]
     theme: Option<Theme>,
-}
-
-impl From<OutputOptions> for PrintOptions {
-    /// The options of a command that has only `--format`.
-    fn from(output: OutputOptions) -> Self {
-        Self { output, theme: None }
-    }
+    /// Whether a terminal gets what messages about alerts say in words, without their payloads.
+    #[arg(skip)]
+    has_alerts_in_words: bool,
 }
 
 impl PrintOptions {
+    /// The options for the messages about alerts.
+    pub(crate) fn of_alerts(output: OutputOptions, has_payloads: bool) -> Self {
+        Self {
+            output,
+            theme: None,
+            has_alerts_in_words: !has_payloads,
+        }
+    }
+
     /// Returns format and theme, or a usage error if they exclude each other.
     pub(crate) fn format_and_theme(self) -> Result<(Format, Theme), Failure> {
         match (self.output.format, self.theme.unwrap_or(Theme::Plain)) {
@@ -94,7 +99,7 @@ impl PrintOptions {
     /// with `is_cut`, what does not fit is left out.
     pub(crate) fn renderer(self, is_cut: bool) -> Renderer {
         match self.theme {
-            None if output::columns().is_some() => Renderer::Brief(Brief::new(is_cut)),
+            None if output::columns().is_some() => Renderer::Brief(Brief::new(is_cut, self.has_alerts_in_words)),
             theme => theme.unwrap_or(Theme::Plain).renderer(),
         }
     }

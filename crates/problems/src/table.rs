@@ -324,7 +324,7 @@ table! {
     Other = "other": Row::without_alert(Mesh, Warning, "its alert has a type of its own")
         .prometheus(&["AlertsOpen"])
         .remedy("bellwetheralertsopen",
-            "`bellwether alerts` has the context; `bellwether ack KEY --resolution done` ends an alert");
+            "`bellwether alerts --details` has the context; `bellwether ack KEY --resolution done` ends an alert");
     /// A list of facts could not be read, or not completely.
     NotChecked = "not_checked": Row::without_alert(Mesh, Warning, "it concerns one request")
         .doctor(Check::Node, Level::Unknown, "there may be further problems")

@@ -3,7 +3,9 @@
 use std::fs::File;
 use std::io::{Read, Write};
 use std::process::{Child, Command};
+use std::time::Instant;
 
+use bellwether_tests::deadline::SOON;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
@@ -11,7 +13,7 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
 
 use crate::program::node::RunningNode;
-use crate::program::run::{bellwether, signal};
+use crate::program::run::{bellwether, signal, words};
 
 /// Escape sequences that enter and leave the alternate screen.
 const ENTER_SCREEN: &str = "\x1b[?1049h";
@@ -33,7 +35,7 @@ impl Terminal {
         grantpt(&ours).unwrap();
         unlockpt(&ours).unwrap();
         let name = ptsname(&ours, Vec::new()).unwrap();
-        let theirs = open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).unwrap();
+        let theirs = open(name, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty()).unwrap();
         let size = Winsize {
             ws_row: 24,
             ws_col: 120,
@@ -82,6 +84,76 @@ impl Terminal {
     }
 }
 
+/// All that a command prints on a terminal.
+fn on_terminal(node: &RunningNode, line: &str) -> String {
+    let mut terminal = Terminal::run(bellwether(&words(&format!("--node {} {line}", node.url))).env("NO_COLOR", "1"));
+    let mut bytes = Vec::new();
+    // On Linux, the end of a terminal is an error.
+    let _ = terminal.ours.read_to_end(&mut bytes);
+    assert_eq!(terminal.child.wait().unwrap().code(), Some(0), "{line}");
+    String::from_utf8(bytes).unwrap().replace('\r', "")
+}
+
+/// Waits until a command prints a text into a pipe.
+fn until_piped(node: &RunningNode, line: &str, text: &str) {
+    let began = Instant::now();
+    while !node.run(&words(line)).stdout.contains(text) {
+        assert!(began.elapsed() < SOON, "{line}: {text}");
+    }
+}
+
+#[test]
+fn alerts_have_five_columns_and_the_rest_on_request() {
+    let node = RunningNode::start();
+    let alert = r#"{"alert_id":"x1","severity":"error","title":"no shop","metadata":{"output":"refused"}}"#;
+    node.run(&["pub", "alerts", "shop", "--event", "system_alert", alert])
+        .output();
+    until_piped(&node, "alerts", "no shop");
+    let squeezed = |line| Vec::from_iter(on_terminal(&node, line).split_whitespace()).join(" ");
+    let table = squeezed("alerts");
+    assert!(table.contains(" RAISED SEVERITY TITLE ALERT HOST "), "{table}");
+    assert!(table.ends_with(" error no shop x1 a"), "{table}");
+    let details = squeezed("alerts --details");
+    assert!(
+        details.contains(" HOST a CONTEXT output=refused STATE open "),
+        "{details}"
+    );
+
+    assert!(squeezed("ack x1 --by ann --note looking").ends_with(" no shop x1 a acknowledged"));
+    assert!(squeezed("alerts --all").ends_with(" no shop x1 a acknowledged"));
+    let history = squeezed("alerts --since 1h");
+    assert!(history.ends_with(" acknowledged by ann: looking x1"), "{history}");
+    assert!(
+        history.contains(" error no shop a x1 ") && !history.contains('{'),
+        "{history}"
+    );
+    assert!(node.run(&words("alerts --since 1h")).output().contains(alert));
+}
+
+#[test]
+fn a_terminal_lists_the_series_of_the_bus_only_on_request() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "[integration]\nmetrics_broadcast_interval_ms = 100").unwrap();
+    let node = RunningNode::start_with(&["--config", file.path().to_str().unwrap()]);
+    let began = Instant::now();
+    while !node.run(&["metrics"]).stdout.contains("events_published") {
+        assert!(began.elapsed() < SOON, "the node does not count its messages");
+        node.run(&words("pub events t x")).output();
+    }
+    let own = r#"broadcast metrics {"component":"shop","metrics":{"queue_depth":3}}"#;
+    node.run(&words(own)).output();
+    until_piped(&node, "metrics --component shop", "queue_depth");
+    let table = on_terminal(&node, "metrics --host a");
+    assert!(
+        table.contains("queue_depth") && table.contains("`--all` lists them"),
+        "{table}"
+    );
+    assert!(!table.contains("_published"), "{table}");
+    for line in ["metrics --all", "metrics events_*", "metrics --format json"] {
+        assert!(on_terminal(&node, line).contains("events_published"), "{line}");
+    }
+}
+
 #[test]
 fn what_has_happened_comes_first() {
     let node = RunningNode::start();
@@ -104,11 +176,8 @@ fn what_has_happened_comes_first() {
         &["sub", "alerts", "node:*", "--until", "now"],
         &format!("{first}{rest}"),
     );
-    shown(&["alerts", "--since", "1h"], &format!("{first}{rest}"));
-    shown(
-        &["alerts", "--since", "1h"],
-        "  critical  disk full  alerts/system_alerts:critical  a",
-    );
+    shown(&["alerts", "--since", "1h", "--details"], &format!("{first}{rest}"));
+    shown(&["alerts", "--since", "1h"], "  critical  disk full  a\r\n");
     let columns = ["sub", "alerts", "node:*", "--until", "now", "--theme", "plain"];
     shown(&columns, "  alerts       node:c                    system_alert  ");
 }

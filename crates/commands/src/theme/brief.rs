@@ -2,11 +2,13 @@
 
 use std::borrow::Cow;
 
+use bellwether::catalogue::alert::Alert;
 use bellwether_message::{DEFAULT_EVENT, Severity, Timestamp};
 use jiff::Zoned;
 use jiff::civil::Date;
 use serde::Deserialize;
 use serde::de::Error;
+use serde_json::Value;
 use serde_json::value::RawValue;
 use unicode_width::UnicodeWidthStr;
 
@@ -26,15 +28,18 @@ pub(crate) struct Brief {
     paint: Paint,
     /// Whether a message takes one line of the terminal, and what does not fit is left out.
     is_cut: bool,
+    /// Whether messages about alerts are shown without their payloads.
+    has_alerts_in_words: bool,
     /// The date of the last message; today's before the first one.
     date: Date,
 }
 
 impl Brief {
-    pub(super) fn new(is_cut: bool) -> Self {
+    pub(super) fn new(is_cut: bool, has_alerts_in_words: bool) -> Self {
         Self {
             paint: Paint::for_stdout(),
             is_cut,
+            has_alerts_in_words,
             date: local(Timestamp::now()).date(),
         }
     }
@@ -68,7 +73,8 @@ impl Brief {
         text += "  ";
         text += &self.paint.paint(colour, severity);
         let mut free = columns.map_or(usize::MAX, |columns| columns.saturating_sub(2 * WORD_COLUMNS + GAP));
-        for (colour, part) in parts(message, colour) {
+        let in_words = self.has_alerts_in_words.then(|| alert_parts(message, colour)).flatten();
+        for (colour, part) in in_words.unwrap_or_else(|| parts(message, colour)) {
             if free <= GAP {
                 break;
             }
@@ -83,6 +89,40 @@ impl Brief {
         }
         text
     }
+}
+
+/// The parts of a line about an alert: what has happened, in this colour, the host of a new alert, and the alert's id.
+/// `None` for other messages.
+fn alert_parts(message: &Message<'_>, colour: Colour) -> Option<Vec<(Option<Colour>, Cow<'static, str>)>> {
+    let payload: Value = serde_json::from_str(message.payload?.get()).ok()?;
+    let text = |names: &[&str]| names.iter().find_map(|name| payload[name].as_str());
+    let alert = Alert::read_on(&message.topic, &message.event, &payload, &message.reporting_node);
+    let said = match (&alert, &*message.event) {
+        (Some(alert), _) => alert.title.clone(),
+        (None, "alert_acknowledged") => {
+            let done = text(&["resolution"]).map_or("acknowledged", |_| "resolved");
+            let remark = text(&["resolution", "ack_note", "ack_message"]).map(|remark| format!(": {remark}"));
+            format!(
+                "{done} by {}{}",
+                text(&["ack_by", "acknowledged_by"])?,
+                remark.unwrap_or_default()
+            )
+        }
+        (None, "alert_escalated") => format!(
+            "escalated to {}: {}",
+            text(&["to_level"])?,
+            text(&["escalation_reason"])?
+        ),
+        (None, "notification_status") => match text(&["message"]) {
+            Some(words) => words.to_owned(),
+            None => format!("{}: {}", text(&["recipient"])?, text(&["status"])?),
+        },
+        _ => return None,
+    };
+    let host = alert.map(|alert| (node_colour(&alert.affected_node), alert.affected_node));
+    let id = text(&["alert_id", "original_alert_id"]).map(|id| (Colour::Dim, id.to_owned()));
+    let parts = [(colour, said)].into_iter().chain(host).chain(id);
+    Some(parts.map(|(colour, part)| (Some(colour), part.into())).collect())
 }
 
 /// The parts of a line. The first one, in this colour, is what the payload says in words, or the topic if it has none.
@@ -160,6 +200,7 @@ mod tests {
         let mut brief = Brief {
             paint: Paint::NONE,
             is_cut: columns.is_some(),
+            has_alerts_in_words: false,
             date: date.parse().unwrap(),
         };
         brief.lines(&message, &published_at.to_zoned(TimeZone::UTC), columns)
@@ -194,6 +235,42 @@ mod tests {
             ),
         ] {
             assert_eq!(rendered(&json, "2026-12-24", None), format!("10:57:54  {expected}"));
+        }
+    }
+
+    #[test]
+    fn what_follows_an_alert_is_told_in_words() {
+        for (event, fields, expected) in [
+            ("alert_acknowledged", r#""ack_by":"ann""#, "acknowledged by ann|7"),
+            (
+                "alert_acknowledged",
+                r#""ack_by":"ann","resolution":"new disk""#,
+                "resolved by ann: new disk|7",
+            ),
+            (
+                "alert_escalated",
+                r#""to_level":"level2","escalation_reason":"late""#,
+                "escalated to level2: late|7",
+            ),
+            (
+                "notification_status",
+                r#""recipient":"duty","status":"sent""#,
+                "duty: sent|7",
+            ),
+            (
+                "notification_status",
+                r#""message":"duty: trigger sent""#,
+                "duty: trigger sent|7",
+            ),
+            ("system_alert", r#""title":"disk full","node":"db""#, "disk full|db|7"),
+            ("message", r#""order":1"#, ""),
+        ] {
+            let json = message("alerts", event, &format!(r#"{{"alert_id":"7",{fields}}}"#));
+            let parts = alert_parts(&serde_json::from_str(&json).unwrap(), Colour::Bold).unwrap_or_default();
+            assert_eq!(
+                Vec::from_iter(parts.into_iter().map(|(_, part)| part)).join("|"),
+                expected
+            );
         }
     }
 

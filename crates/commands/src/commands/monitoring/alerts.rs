@@ -15,17 +15,21 @@ use crate::commands::messaging::subscribe::filter::{AlertsAbout, Filter};
 use crate::commands::messaging::subscribe::{Subscribe, name_strangers};
 use crate::commands::messaging::tail::all_topics;
 use crate::failure::{Failure, print_stderr};
-use crate::output::{self, Format, printable};
+use crate::output::{self, Format, Paint, printable};
 use crate::past::{End, Period, local};
 use crate::runtime::block_on;
-use crate::table::Columns;
+use crate::table::{self, Columns};
+use crate::theme::PrintOptions;
 
 /// The title is last, since it is the longest.
 const COLUMNS: Columns =
     Columns("ALERT=alert_id SEVERITY STATE LEVEL=level=level COUNT NODE RAISED=raised_at ACKNOWLEDGED_BY KEY TITLE");
 /// The columns on a terminal, whose reader wants to know first when, how severe and what.
-const FOR_PEOPLE: Columns = Columns(
-    "RAISED=raised_at SEVERITY TITLE ALERT=alert_id NODE CONTEXT STATE COUNT ACKNOWLEDGED_BY LEVEL=level=level KEY",
+const FOR_PEOPLE: Columns = Columns("RAISED=raised_at SEVERITY TITLE ALERT=alert_id HOST=node");
+/// The columns on a terminal if not all alerts are open.
+const WITH_STATE: Columns = Columns("RAISED=raised_at SEVERITY TITLE ALERT=alert_id HOST=node STATE");
+const DETAILS: Columns = Columns(
+    "TITLE RAISED=raised_at SEVERITY ALERT=alert_id HOST=node CONTEXT STATE COUNT ACKNOWLEDGED_BY LEVEL=level=level KEY",
 );
 /// Event tags of the messages about alerts. On a topic that names a severity, an alert needs no tag.
 const EVENTS: [&str; 6] = [
@@ -47,6 +51,9 @@ pub(crate) struct Alerts {
     /// Include acknowledged alerts, and those that were cleared in the last hour
     #[arg(long)]
     all: bool,
+    /// Show each alert as a block of lines, with its context, state, count, level and key
+    #[arg(long)]
+    details: bool,
     /// Only alerts about this host; repeatable
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     hosts: Vec<String>,
@@ -70,17 +77,15 @@ impl Alerts {
         let alerts = self.ask(self.all.then_some("all"))?;
         alerts.print(|| {
             let mut rows: Vec<Value> = alerts.parse()?;
-            rows.iter_mut().for_each(show_all_nodes);
             rows.iter_mut().for_each(mark_silenced);
             rows.iter_mut().for_each(|row| mark_told(row, Timestamp::now()));
             if !self.all {
                 self.note_acknowledged()?;
             }
-            if output::columns().is_none() {
-                return print_table(COLUMNS, &rows);
+            if !self.details && !rows.is_empty() && output::columns().is_some() {
+                print_stderr("note: `--details` also shows the context of each alert");
             }
-            rows.iter_mut().for_each(|row| show_local_time(row, Timestamp::now()));
-            print_table(FOR_PEOPLE, &rows)
+            print_alerts(rows, if self.all { WITH_STATE } else { FOR_PEOPLE }, self.details)
         })
     }
 
@@ -121,10 +126,10 @@ impl Alerts {
                 alerts_about: (!self.hosts.is_empty()).then(|| AlertsAbout::new(self.hosts)),
                 ..Filter::default()
             },
-            terse: true,
+            terse: false,
             count: None,
             reconnect: false,
-            print: output.into(),
+            print: PrintOptions::of_alerts(output, self.details),
         })
     }
 }
@@ -132,7 +137,7 @@ impl Alerts {
 /// Acknowledge an alert on every node
 #[derive(Debug, Args)]
 pub(crate) struct Acknowledge {
-    /// ID or key of the alert, as `bellwether alerts` shows it
+    /// ID or key of the alert, as `bellwether alerts --details` shows them
     #[arg(value_parser = alert_id)]
     alert_id: String,
     /// Name of the person or program that acknowledges the alert [default: $USER, else `cli`]
@@ -164,9 +169,8 @@ impl Acknowledge {
             return Err(failure.hint("`bellwether alerts --all` lists the alerts that it knows."));
         }
         answer.print(|| {
-            let mut row: Value = answer.parse()?;
-            show_all_nodes(&mut row);
-            print_table(COLUMNS, std::slice::from_ref(&row))?;
+            let row: Value = answer.parse()?;
+            print_alerts(vec![row.clone()], WITH_STATE, false)?;
             if let Some(hint) = row["hint"].as_str() {
                 print_stderr(format_args!("note: {}", printable(hint)));
             }
@@ -179,6 +183,23 @@ impl Acknowledge {
         let user = || user.and_then(|user| acknowledger(&user).ok());
         let by = self.by.clone().or_else(user);
         by.unwrap_or_else(|| DEFAULT_ACKNOWLEDGER.to_owned())
+    }
+}
+
+/// Prints a table, which has the columns `for_people` on a terminal; or all details.
+fn print_alerts(mut rows: Vec<Value>, for_people: Columns, has_details: bool) -> Result<(), Failure> {
+    let (paint, width) = (Paint::for_stdout(), output::columns());
+    for row in &mut rows {
+        // Scripts split a line at spaces, and a terminal breaks it there.
+        show_all_nodes(row, if width.is_some() { ", " } else { "," });
+        if width.is_some() {
+            show_local_time(row, Timestamp::now());
+        }
+    }
+    match width {
+        _ if has_details => output::write(table::render_blocks(DETAILS, &rows, paint, width)),
+        Some(width) => output::write(table::render_unsplit(for_people, &rows, paint, width)),
+        None => print_table(COLUMNS, &rows),
     }
 }
 
@@ -203,12 +224,12 @@ fn local_time(time: Timestamp, now: Timestamp) -> String {
 }
 
 /// Replaces the node of an alert by all nodes that still have the problem.
-fn show_all_nodes(row: &mut Value) {
+fn show_all_nodes(row: &mut Value, separator: &str) {
     let nodes = row["nodes"].as_array().into_iter().flatten();
     let unrecovered = nodes.filter(|node| node["recovered"] == false);
     let names: Vec<&str> = unrecovered.filter_map(|node| node["node"].as_str()).collect();
     if names.len() > 1 {
-        row["node"] = names.join(",").into();
+        row["node"] = names.join(separator).into();
     }
 }
 
