@@ -24,6 +24,12 @@ pub(crate) const SHARED_OPTIONS_ORDER: usize = 100;
 /// copied.
 const EXAMPLES: &str = include_str!("arguments/examples.txt");
 
+/// Groups of commands in the short help, which fits a screen of 24 lines by 80 columns.
+const GROUPS_IN_SHORT_HELP: usize = 2;
+const END_OF_SHORT_HELP: &str = "\
+`bellwether --help` lists all commands, also those for streams, work and tokens.
+`bellwether COMMAND --help` has the options of a command, and examples.";
+
 /// A mesh for cluster-wide events: publish on any node, receive on every node
 #[derive(Debug, Parser)]
 #[command(name = "bellwether", version = RELEASE_AND_COMMIT.as_str(), arg_required_else_help = true)]
@@ -41,7 +47,12 @@ struct Arguments {
 /// clap's usage errors; `--help` and `--version` are returned as errors too.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let matches = program().try_get_matches_from(&arguments).map_err(|mut err| {
+    // clap has one template for `-h`, `--help`, `help` and no arguments.
+    let program = match arguments.iter().any(|word| word == "--help" || word == "help") {
+        true => program(),
+        false => with_short_help(program()),
+    };
+    let matches = program.try_get_matches_from(&arguments).map_err(|mut err| {
         if let Some(hint) = hint_for(arguments) {
             err.remove(ContextKind::SuggestedSubcommand);
             err.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
@@ -69,8 +80,27 @@ pub(crate) fn program() -> clap::Command {
     });
     let styles = program.get_styles().clone();
     let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut commands = listed(&program, GROUPS);
+    // clap adds this command itself.
+    commands += &format!("  {literal}help       {literal:#}  Print this message or the help of a command\n");
+    program.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}\n{commands}\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    ))
+}
+
+fn with_short_help(program: clap::Command) -> clap::Command {
+    let commands = listed(&program, &GROUPS[..GROUPS_IN_SHORT_HELP]);
+    program.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{commands}\n{END_OF_SHORT_HELP}"
+    ))
+}
+
+/// The commands of these groups with their summaries. An empty line comes before each group.
+fn listed(program: &clap::Command, groups: &[(&str, &[&str])]) -> String {
+    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
     let mut commands = String::new();
-    for (group, names) in GROUPS {
+    for (group, names) in groups {
         commands += &format!("\n{header}{group}{header:#}\n");
         for name in *names {
             let name = name.to_lowercase();
@@ -79,12 +109,7 @@ pub(crate) fn program() -> clap::Command {
             commands += &format!("  {literal}{name:<11}{literal:#}  {about}\n");
         }
     }
-    // clap adds this command itself.
-    commands += &format!("  {literal}help       {literal:#}  Print this message or the help of a command\n");
-    program.help_template(format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}\n{commands}\n\
-         {header}Options:{header:#}\n{{options}}{{after-help}}"
-    ))
+    commands
 }
 
 fn examples(command: &str) -> &'static str {

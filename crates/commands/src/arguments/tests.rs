@@ -51,9 +51,31 @@ fn every_command_has_examples_in_its_help() {
     check(&program());
 }
 
+/// The help that a command line prints, and its exit code.
+fn help_of(line: &str) -> (String, i32) {
+    let err = parse(words(line)).unwrap_err();
+    (err.to_string(), err.exit_code())
+}
+
+#[test]
+fn the_short_help_fits_one_screen_and_says_where_the_other_commands_are() {
+    let (help, code) = help_of("bellwether -h");
+    assert_eq!(code, 0);
+    assert_eq!(help_of("bellwether"), (help.clone(), 2));
+    // The last line of the screen is for the prompt.
+    assert!(help.lines().count() < 24, "{help}");
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    for text in ["\n  alerts ", "\n  pub ", "\n  start ", "`bellwether --help` lists all"] {
+        assert!(help.contains(text), "{text}: {help}");
+    }
+    assert!(help_of("bellwether alerts -h").0.contains("--since"));
+}
+
 #[test]
 fn the_program_lists_every_command_in_its_group_on_one_line() {
-    let help = program().render_help().to_string();
+    let (help, code) = help_of("bellwether --help");
+    assert_eq!(code, 0);
+    assert_eq!(help_of("bellwether help"), (help.clone(), 0));
     let manual = include_str!("../../../manual/reference/commands.md");
     let mut rest = &*help;
     for command in program().get_subcommands() {
@@ -61,6 +83,7 @@ fn the_program_lists_every_command_in_its_group_on_one_line() {
         let line = format!("\n  {name:<11}  {about}\n");
         let at = rest.find(&line).unwrap_or_else(|| panic!("{line}{rest}"));
         assert!(line.len() - 2 <= 80, "it does not fit a terminal: {line}");
+        assert!(!line.contains('`'), "a summary says what its own command does: {line}");
         rest = &rest[at + line.len() - 1..];
         assert!(manual.contains(&format!("`{name}`")), "the manual lacks {name}");
     }

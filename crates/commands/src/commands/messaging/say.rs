@@ -12,7 +12,7 @@ use crate::input::Input;
 use crate::output::{self, Format};
 use crate::runtime::block_on;
 
-/// Publish a message of the catalogue; for any other, take `pub`
+/// Publish a typed message, which the node completes and checks
 #[derive(Debug, Args)]
 pub(crate) struct Say {
     /// Instance to publish to, see `bellwether instances`

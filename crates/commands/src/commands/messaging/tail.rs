@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::past::Period;
 use crate::theme::PrintOptions;
 
-/// Follow all instances; for logs take `logs`, in scripts `sub`
+/// Follow the messages of all instances, or search recent ones
 #[derive(Debug, Args)]
 pub(crate) struct Tail {
     /// Instances to follow, each with an optional topic pattern [default: all ten]

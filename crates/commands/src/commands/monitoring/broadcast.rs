@@ -16,7 +16,7 @@ use crate::output::printable;
 /// Failures of a batch that are printed; further ones are only counted.
 const MAX_FAILURES_PRINTED: usize = 20;
 
-/// Report health, an alert or metrics with fewer fields than `say`
+/// Report the health, an alert or the metrics of a program
 #[derive(Debug, Args)]
 pub(crate) struct Broadcast {
     /// Helper to call: system_lifecycle, system_config, store_health, health_update, cluster_health, metrics, alert,

@@ -18,7 +18,7 @@ const SUBSCRIPTIONS: Columns = Columns(
 );
 const CHANGES: Columns = Columns("AT FROM TO EVENT REASON");
 
-/// Show the health of subscriptions; for programs, take `services`
+/// Show or report the health of subscriptions to event stores
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// Store whose subscriptions to list [default: all stores, with the number of their subscriptions]

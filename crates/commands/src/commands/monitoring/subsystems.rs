@@ -20,7 +20,7 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Pause before a node that is away is asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// Wait until subsystems have started; for health, take `services`
+/// List the subsystems of programs, or wait until they are ready
 #[derive(Debug, Args)]
 pub(crate) struct Subsystems {
     /// Subsystems that must be ready, each at any node, or as NAME@NODE [default: list all]

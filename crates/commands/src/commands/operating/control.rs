@@ -60,7 +60,7 @@ pub(crate) struct Drain {
     node: NodeOptions,
 }
 
-/// Stop or retire a node; to wait for its clients, take `drain`
+/// Stop a node at once, or take its host out of the mesh for good
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
     /// Retire: pass streams and copies to other nodes, then leave for good. The node and the members forget each other

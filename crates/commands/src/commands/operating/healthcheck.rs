@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST: &[u8] = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 const HEALTHY: &[u8] = b"HTTP/1.1 200 ";
 
-/// Probe whether one node answers; to find problems, take `doctor`
+/// Probe whether one node answers, as for a container runtime
 #[derive(Debug, Args)]
 pub(crate) struct Healthcheck {
     #[command(flatten)]
