@@ -4,6 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::Duration;
 
 use bellwether_message::Timestamp;
@@ -404,6 +405,44 @@ async fn a_declared_job_pages_if_it_never_runs_or_fails_and_runs_without_a_node(
     let alone = a.run("run backup -- echo saved").await;
     alone.expect(0, &["the result of backup is not reported"]);
     assert_eq!(alone.stdout, "saved\n");
+}
+
+#[tokio::test]
+async fn a_failed_job_logs_its_last_errors_and_its_alert_has_only_the_exit_code() {
+    let lab = Lab::default();
+    let config = lab.write("a.toml", "checks.backup = {every_ms = '1h'}");
+    let a = lab.node("a").config(&config).with_integration().start().await;
+    let run = async |script: &str| Finished::of(a.command("run backup -- sh -c").arg(script)).await;
+    run("echo harmless >&2").await.expect(0, &["harmless"]);
+    let failed = run("echo rows; seq 50000 >&2; printf 'no\\tspace' >&2; exit 3").await;
+    let written = String::from_iter((1..=50_000).map(|number| format!("{number}\n"))) + "no\tspace";
+    assert!(failed.code == Some(3) && failed.stdout == "rows\n" && failed.stderr == written);
+    until_alert(&a, "service_health_failure:backup", Some("error")).await;
+    let alerts = a.run("alerts --format json").await.stdout;
+    assert!(alerts.contains("exit code 3") && !alerts.contains("space"), "{alerts}");
+    run("kill -9 $$").await.expect(137, &[]);
+    let logs = a.run("logs -u backup --format json").await.stdout;
+    let [first, second] = Vec::from_iter(logs.lines())[..] else {
+        panic!("{logs}")
+    };
+    assert!(
+        first.contains(r"50000\nno\tspace") && !first.contains("49900"),
+        "{first}"
+    );
+    assert!(second.contains("ended by signal 9"), "{second}");
+}
+
+#[tokio::test]
+async fn run_ends_with_its_job_and_a_child_of_the_job_goes_on_writing() {
+    let lab = Lab::default();
+    let a = lab.node("a").with_integration().start().await;
+    let script = "exec 3<&0; (read line <&3; echo $line >&2; echo alive) & echo started >&2";
+    let mut run = spawn(a.command("run backup -- sh -c").arg(script).stdin(Stdio::piped()));
+    let mut stdin = run.stdin.take().unwrap();
+    assert!(soon("run ends", run.wait()).await.unwrap().success());
+    stdin.write_all(b"later\n").await.unwrap();
+    let output = Finished::from_child(run).await;
+    assert_eq!((&*output.stdout, &*output.stderr), ("alive\n", "started\nlater\n"));
 }
 
 #[tokio::test]

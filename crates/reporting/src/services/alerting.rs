@@ -113,6 +113,8 @@ fn problem(kind: Kind, service: &str, entries: &[Entry]) -> Problem {
     let checked = entries.iter().find(|entry| entry.is_check);
     if let Some(output) = checked.and_then(|entry| entry.details.get("output")) {
         context["output"] = output.clone();
+    } else if let Some(code) = entries.iter().find_map(exit_code) {
+        (context["output"], context["exit_code"]) = (format!("exit code {code}").into(), code.into());
     }
     let mut problem = Problem::new(kind, service, format!("{service} is {status} on {hosts}")).context(context);
     // Silence is observed all the time.
@@ -120,6 +122,12 @@ fn problem(kind: Kind, service: &str, entries: &[Entry]) -> Problem {
         problem.observed_at = entries.iter().map(|entry| entry.last_report).max();
     }
     problem
+}
+
+/// The exit code of a job whose last run has failed. A number gives none of its details away.
+fn exit_code(entry: &Entry) -> Option<i64> {
+    let code = entry.details.get("exit_code")?.as_i64();
+    code.filter(|_| entry.status == ServiceStatus::Unhealthy)
 }
 
 /// Removes services on purpose, and ends their alerts at this node. So it does for the `named` service, even if the table has

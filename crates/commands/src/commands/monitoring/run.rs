@@ -1,17 +1,22 @@
 //! `bellwether run`: runs a scheduled job, and reports its result as the health of a service.
 
+mod errors;
+
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use bellwether_client::Client;
+use bellwether_message::{Instance, Topic};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::connect::ConnectOptions;
 use crate::failure::{Failure, print_stderr, print_warnings};
@@ -24,6 +29,8 @@ const REPEAT_FOR: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(250);
 /// Longest wait for a node that hangs.
 const REPORT_WITHIN: Duration = Duration::from_secs(15);
+/// Longest wait for the node to take the lines of a failed job. The report matters more.
+const LOG_WITHIN: Duration = Duration::from_secs(2);
 /// Exit codes as a shell has them.
 const NOT_EXECUTABLE: i32 = 126;
 const NOT_FOUND: i32 = 127;
@@ -46,16 +53,22 @@ impl Run {
     pub(crate) fn run(self) -> Result<(), Failure> {
         block_on(async {
             let (mut signals, began) = (StopSignals::new()?, Instant::now());
+            let mut lines = Vec::new();
             let (code, output) = match self
-                .execute(&mut signals)
+                .execute(&mut signals, &mut lines)
                 .await
                 .map(|exit| (exit.code(), exit.signal().unwrap_or(0)))
             {
                 Ok((Some(code), _)) => (code, format!("exit code {code}")),
-                Ok((None, signal)) => (FIRST_OF_SIGNALS + signal, format!("ended by signal {signal}")),
+                Ok((None, signal)) => {
+                    let words = format!("ended by signal {signal}");
+                    lines.push(words.clone());
+                    (FIRST_OF_SIGNALS + signal, words)
+                }
                 Err(err) => {
                     let words = printable(&format!("cannot run `{}`: {err}", self.command[0].display())).to_string();
                     print_stderr(format_args!("error: {words}"));
+                    lines.push(words.clone());
                     (
                         if err.kind() == ErrorKind::NotFound {
                             NOT_FOUND
@@ -67,10 +80,18 @@ impl Run {
                 }
             };
             let status = if code == 0 { "healthy" } else { "unhealthy" };
-            let details = json!({"output": output, "duration_ms": began.elapsed().as_millis()});
+            let mut details = json!({"output": output, "duration_ms": began.elapsed().as_millis()});
+            if code != 0 {
+                details["exit_code"] = code.into();
+            }
+            // Without a record of its own, the page of this run would quote an earlier run.
+            if lines.is_empty() {
+                lines.push(format!("{output}, with nothing on standard error"));
+            }
+            let error = (code != 0).then(|| lines.join("\n"));
             let report = json!({"component": self.name, "status": status, "details": details});
             let reported = tokio::select! {
-                reported = timeout(REPORT_WITHIN, self.report(&report)) => {
+                reported = timeout(REPORT_WITHIN, self.report(&report, error)) => {
                     reported.unwrap_or_else(|_| Err(Failure::new("the node does not answer")))
                 }
                 signal = signals.next() => Err(Failure::new(format!("ended by {signal}"))),
@@ -84,12 +105,18 @@ impl Run {
         })
     }
 
-    async fn execute(&self, signals: &mut StopSignals) -> io::Result<ExitStatus> {
-        let mut child = Command::new(&self.command[0]).args(&self.command[1..]).spawn()?;
-        loop {
+    /// Runs the job, and leaves the last lines of its standard error in `lines`.
+    async fn execute(&self, signals: &mut StopSignals, lines: &mut Vec<String>) -> io::Result<ExitStatus> {
+        let mut job = Command::new(&self.command[0]);
+        let mut child = job.args(&self.command[1..]).stderr(Stdio::piped()).spawn()?;
+        let (pipe, ended) = (child.stderr.take().expect("it is piped"), CancellationToken::new());
+        let passing = tokio::spawn(errors::pass_on(pipe, ended.clone()));
+        let exit = loop {
             let signal = tokio::select! {
-                exit = child.wait() => return exit,
+                // The signal that has ended the job must not also cut its last lines off.
+                biased;
                 signal = signals.next() => signal,
+                exit = child.wait() => break exit,
             };
             // A terminal sends Ctrl-C to the job itself.
             if signal == "SIGTERM"
@@ -98,16 +125,28 @@ impl Run {
                 // It may have ended.
                 let _ = kill_process(pid, Signal::TERM);
             }
+        };
+        ended.cancel();
+        tokio::select! {
+            last = passing => *lines = last.unwrap_or_default(),
+            _ = signals.next() => {}
         }
+        exit
     }
 
-    async fn report(&self, report: &Value) -> Result<(), Failure> {
+    /// Logs the `error` first, so that the page finds it.
+    async fn report(&self, report: &Value, mut error: Option<String>) -> Result<(), Failure> {
         // A crontab has no variables that name the node.
         let (client, began) = (
             self.node.clone().or_node_of(&Settings::default()).client()?,
             Instant::now(),
         );
         loop {
+            if let Some(text) = &error
+                && self.try_to_log(&client, text).await
+            {
+                error = None;
+            }
             let answer: Result<Value, _> = client.post("/v1/broadcast/health_update", report.to_string()).await;
             match answer {
                 Ok(sent) if sent["id"].is_null() => {
@@ -118,5 +157,14 @@ impl Run {
                 Err(err) => return Err(err.into()),
             }
         }
+    }
+
+    /// Logs the lines as one error. False if the node was away. A refusal prints nothing: the token of a job need not have
+    /// the right to log, and cron mails all output.
+    async fn try_to_log(&self, client: &Client, text: &str) -> bool {
+        let topic = Topic::new(&format!("logs:{}:error", self.name)).or_else(|_| Topic::new("logs:job:error"));
+        let record = json!({"service": self.name, "level": "error", "message": text});
+        let logged = client.publish_json(Instance::Logging, topic.expect("it is a topic"), "job_failed", &record);
+        !matches!(timeout(LOG_WITHIN, logged).await, Ok(Err(err)) if err.may_heal())
     }
 }

@@ -1,0 +1,82 @@
+//! Passes the standard error of a job on unchanged, and keeps its last lines.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt;
+use std::pin::pin;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use bellwether::catalogue::log_record::decoded;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::ChildStderr;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+/// The end of the output that is kept. Earlier bytes and lines are only passed on.
+const KEPT_BYTES: usize = 8 * 1024;
+const KEPT_LINES: usize = 40;
+/// The largest pipe of Linux, so that one read takes all that a job has left in it.
+const READ_BYTES: usize = 1024 * 1024;
+/// How long the pipe is read after the end of the job. A filter, as in `exec 2> >(tee log >&2)`, writes the last line only then.
+const LINGER: Duration = Duration::from_millis(250);
+
+/// Returns the last lines when the pipe is closed, or soon after the job has `ended`.
+pub(super) async fn pass_on(mut pipe: ChildStderr, ended: CancellationToken) -> Vec<String> {
+    let (mut stderr, mut buffer, mut kept) = (tokio::io::stderr(), vec![0; READ_BYTES], Vec::new());
+    let mut overdue = pin!(async {
+        ended.cancelled().await;
+        sleep(LINGER).await;
+    });
+    loop {
+        let read = tokio::select! {
+            biased;
+            () = &mut overdue => break,
+            read = pipe.read(&mut buffer) => read,
+        };
+        let Ok(count @ 1..) = read else {
+            return last_lines(&kept);
+        };
+        kept.extend_from_slice(&buffer[..count]);
+        kept.drain(..kept.len().saturating_sub(KEPT_BYTES));
+        // The job goes on even if nobody takes its output.
+        let _ = stderr.write_all(&buffer[..count]).await;
+        let _ = stderr.flush().await;
+    }
+    if let Ok(pipe) = pipe.into_owned_fd() {
+        // The second name is for a crontab whose `PATH` lacks it.
+        let _ = leave_to("cat", &pipe).or_else(|_| leave_to("/bin/cat", &pipe));
+    }
+    last_lines(&kept)
+}
+
+/// Lets `cat` pass on what a child of the job still writes. Without a reader, the next line would kill that child with SIGPIPE.
+/// `cat` ends with the child, and has its own process group, so that no signal for the job ends it earlier.
+fn leave_to(cat: &str, pipe: &OwnedFd) -> io::Result<()> {
+    let mut cat = Command::new(cat);
+    cat.stdin(pipe.try_clone()?).stdout(io::stderr()).stderr(Stdio::null());
+    cat.current_dir("/").process_group(0).spawn().map(drop)
+}
+
+/// Of a line that a progress bar has overwritten, only the last state counts.
+fn last_lines(bytes: &[u8]) -> Vec<String> {
+    let text = decoded(bytes);
+    let shown = |line: &str| Some(line.rsplit('\r').find(|part| !part.trim().is_empty())?.to_owned());
+    let mut lines = Vec::from_iter(text.lines().filter_map(shown));
+    lines.split_off(lines.len().saturating_sub(KEPT_LINES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_lines_are_those_that_a_terminal_would_show() {
+        assert_eq!(
+            last_lines(b"1%\r99%\r\n  M\xfcller\n \n\nend"),
+            ["99%", "  Müller", "end"]
+        );
+        let many = last_lines(format!("{}end\n", "line\n".repeat(99)).as_bytes());
+        assert_eq!((many.len(), many.last().unwrap().as_str()), (KEPT_LINES, "end"));
+    }
+}
