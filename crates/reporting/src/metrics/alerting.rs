@@ -33,6 +33,8 @@ const UPDATING: Budget = Budget::new(Duration::from_secs(60), 4);
 const RULES_SET_WITHIN: Duration = Duration::from_secs(10);
 /// A node is found absent within this time, in which its programs may have moved already.
 const ABSENT_WITHIN: Duration = Duration::from_secs(10);
+/// A title gives the time of a value that is this old, and older than two intervals of its series.
+const STALE_AFTER: Duration = Duration::from_mins(5);
 /// The field in the context of an alert whose threshold has ended with its node.
 const UNWATCHED: &str = "is_unwatched";
 
@@ -86,7 +88,7 @@ impl MetricsPart {
         let mut tables = self.state.0.lock();
         // Describing an alert reads all its series, which a flood of crossings must not do each time.
         if tables.announcing.take(1, self.uptime())
-            && let Some(problem) = problem(&tables.engine, &key, level)
+            && let Some(problem) = problem(&tables.engine, &key, level, self.uptime())
         {
             self.keeper().hold(problem);
         }
@@ -118,7 +120,7 @@ impl MetricsPart {
                 .engine
                 .siblings()
                 .keys()
-                .filter_map(|key| problem(&tables.engine, key, level));
+                .filter_map(|key| problem(&tables.engine, key, level, self.uptime()));
             keeper.report(kind_of(level), problems, |_| false);
         }
         self.check_limits(tables);
@@ -147,7 +149,7 @@ impl MetricsPart {
             .followed
             .entry(alert_key)
             .or_insert(followed.cloned().unwrap_or(UPDATING));
-        if let Some(problem) = problem(engine, &key, level) {
+        if let Some(problem) = problem(engine, &key, level, now) {
             let differs = was_unwatched || problem.context.get(FINGERPRINT) != alert.context.get(FINGERPRINT);
             if differs && budget.take(1, now) {
                 self.keeper().happened(problem);
@@ -275,7 +277,7 @@ fn kind_of(level: ThresholdSeverity) -> Kind {
 }
 
 /// The problem of the siblings that are at this level; `None` if there are none.
-fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity) -> Option<Problem> {
+fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity, now: Duration) -> Option<Problem> {
     let mut raised = Vec::from_iter(engine.siblings().get(key)?.at(level));
     raised.sort_by_key(|(labels, _)| *labels == UNNAMED);
     let (value, threshold) = (raised.first()?.1.value, engine.threshold(&key.rule)?);
@@ -301,8 +303,8 @@ fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity
         fingerprint.number(number);
     }
     let mut values = Vec::from_iter(raised.iter().take(IN_TITLE).map(|(labels, series)| match *labels {
-        "" => series.value.to_string(),
-        labels => format!("{} ({})", series.value, bellwether_text::shortened(labels, 100)),
+        "" => figure(series, now),
+        labels => format!("{} ({})", figure(series, now), bellwether_text::shortened(labels, 100)),
     }));
     values.extend((raised.len() > IN_TITLE).then(|| format!("{} more", raised.len() - IN_TITLE)));
     // An alert outlasts values that are only just within its limit.
@@ -337,6 +339,19 @@ fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity
     problem.observed_at = raised.iter().filter_map(|(_, series)| series.reported_at).max();
     // What is only known from the alert is no observation, and must not raise it again after a resolution.
     problem.observed_at.map(|_| problem)
+}
+
+/// The last value of a series. It has its time if the series has gone silent, since a repeated page would pass it off as new.
+fn figure(series: &Judged, now: Duration) -> String {
+    let is_stale = now.saturating_sub(series.seen_at) > STALE_AFTER.max(series.interval.saturating_mul(2));
+    match series.reported_at.filter(|_| is_stale) {
+        Some(time) => {
+            let time = time.to_string().replace('T', " ");
+            let minute = bellwether_text::shortened(&time, "2026-01-31 23:59".len());
+            format!("{} as of {minute} UTC", series.value)
+        }
+        None => series.value.to_string(),
+    }
 }
 
 fn described(metric: &str, SiblingsKey { node, component, .. }: &SiblingsKey) -> String {
