@@ -29,14 +29,13 @@ use bellwether_text::value::trim;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::channel::CHANNEL_KEYS;
 #[doc(hidden)]
 pub use self::channel::{Channel, ChannelKind, kind_names};
 #[doc(hidden)]
 pub use self::mail::{MailSecurity, MailServer};
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
 pub use self::proxy::{Proxy, ProxyError, ProxySettings};
-pub(crate) use self::route::ROUTE_KEYS;
+pub(crate) use self::route::FURTHER_KEYS;
 #[doc(hidden)]
 pub use self::route::Routed;
 pub use self::secret::{Secret, SecretError};
@@ -364,6 +363,9 @@ pub enum EndpointError {
     /// The kind is unknown, or a setting of mail, ntfy, Telegram, Discord or Teams is invalid.
     #[error("{0}")]
     Channel(String),
+    /// A webhook that asks for quotations.
+    #[error("`quote_logs` is for on-call services; a webhook gets logs by a pattern such as `logging/logs:shop:error`")]
+    QuotesOnlyForOnCall,
 }
 
 /// Topics of one instance, written `INSTANCE/PATTERN`.

@@ -1,6 +1,6 @@
 //! The tables `endpoints`, as given and as resolved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bellwether_message::Pattern;
@@ -26,7 +26,7 @@ layer! {
 
     /// What it is: "webhook" for messages; for alerts "email", "ntfy", "telegram", "discord", "teams", "slack",
     /// "pagerduty" or "alertmanager". Required. "email" also needs the keys `from` and `to`, and "telegram" its chat
-    /// in `to`.
+    /// in `to`. With the key `quote_logs = true`, pages quote the logged error behind their alert.
     kind: String = "webhook" => kind {};
 
     /// Where requests are sent, https:// or http://; to the internet only https. Default for "pagerduty": its service
@@ -174,6 +174,12 @@ pub(super) fn channels(endpoints: &[EndpointSettings]) -> BTreeMap<String, Chann
     endpoints.iter().filter_map(named).collect()
 }
 
+/// The names of the endpoints whose pages quote logs.
+pub(super) fn quoting(endpoints: &[EndpointSettings]) -> BTreeSet<String> {
+    let quoting = endpoints.iter().filter(|settings| settings.routed.quotes_logs);
+    quoting.map(|settings| settings.name.to_string()).collect()
+}
+
 /// The fields of the endpoint itself, as in the API.
 fn fields(given: &EndpointLayer, further: &BTreeMap<String, Value>) -> Map<String, Json> {
     let keys = given
@@ -184,8 +190,9 @@ fn fields(given: &EndpointLayer, further: &BTreeMap<String, Value>) -> Map<Strin
         Value::Number(number) => number.into(),
         Value::Texts(texts) => texts.into(),
         Value::Text(text) => text.into(),
+        Value::Flag(flag) => flag.into(),
         // No key has another form.
-        Value::Flag(_) | Value::Decimal(_) | Value::Path(_) => Json::Null,
+        Value::Decimal(_) | Value::Path(_) => Json::Null,
     };
     keys.filter_map(|key| Some((key.to_owned(), json(given.value(key)?))))
         .chain(further.iter().map(|(key, value)| (key.clone(), json(value.clone()))))

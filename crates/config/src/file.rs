@@ -13,7 +13,7 @@ use self::source::{Entry, Source, tables};
 use super::access::{AccessLayer, PrincipalLayer};
 use super::checks::CHECK;
 use super::definition::{Definition, Form, Given, Texts, Value};
-use super::endpoint::{CHANNEL_KEYS, ROUTE_KEYS};
+use super::endpoint::FURTHER_KEYS;
 use super::endpoints::{ENDPOINT, EndpointLayer};
 use super::error::ConfigError;
 use super::instance::INSTANCE;
@@ -106,7 +106,7 @@ impl Layer {
             .filter(|known| ["", table.key].contains(&known.table()));
         let of_table: Vec<_> = of_table.collect();
         let further_keys: &[&str] = if table.path.starts_with("endpoints[") {
-            [ROUTE_KEYS, CHANNEL_KEYS].as_flattened()
+            &FURTHER_KEYS
         } else if table.path.starts_with("thresholds[") {
             &["labels"]
         } else {
@@ -258,6 +258,7 @@ impl Layer {
                     "services" | "tags" => Value::Texts(this.take_texts(source, &entry)?),
                     "to" if entry.list(TEXTS).is_ok() => Value::Texts(this.take_texts(source, &entry)?),
                     "to" | "from" => Value::Text(entry.text_as(Texts::OrNumbers)?),
+                    "quote_logs" => Value::Flag(entry.flag()?),
                     _ => continue,
                 };
                 further.insert(entry.key.to_owned(), value);

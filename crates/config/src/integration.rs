@@ -5,7 +5,7 @@ pub(crate) mod resources;
 pub(crate) mod store_monitoring;
 mod subscription_health;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -245,6 +245,9 @@ pub struct IntegrationSettings {
     /// The channels of the endpoints in the configuration, by the name of the endpoint.
     #[doc(hidden)]
     pub channels: BTreeMap<String, Channel>,
+    /// The names of the endpoints in the configuration that have `quote_logs`.
+    #[doc(hidden)]
+    pub quoting_endpoints: BTreeSet<String>,
     /// The proxy for webhooks and on-call services. Default none.
     pub proxy: ProxySettings,
     /// The URL that a node with an on-call service calls each minute while paging works. Default empty: none.
@@ -278,6 +281,7 @@ impl Default for IntegrationSettings {
             tags: BTreeMap::new(),
             routes: BTreeMap::new(),
             channels: BTreeMap::new(),
+            quoting_endpoints: BTreeSet::new(),
             proxy: ProxySettings::default(),
             heartbeat_url: Secret::new(""),
         }

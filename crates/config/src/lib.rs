@@ -316,6 +316,7 @@ impl Config {
         )?;
         config.integration.routes = endpoints::routes(&config.endpoints);
         config.integration.channels = endpoints::channels(&config.endpoints);
+        config.integration.quoting_endpoints = endpoints::quoting(&config.endpoints);
         config.access = layer.access.map(|access| access.resolve(&origins)).transpose()?;
         if let Some(source) = layer.secret {
             config.secrets = Secrets::load(&source, &origins.of("secret_file"))?;

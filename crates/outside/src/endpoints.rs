@@ -52,8 +52,9 @@ pub(crate) struct Inner {
     pub(crate) memory: Arc<Memory>,
     /// All other tasks.
     services: TaskTracker,
-    /// With the channels of its endpoints. They change together, so that no secret goes to the server of another configuration.
-    settings: Mutex<(Settings, BTreeMap<String, Channel>)>,
+    /// With the channels of its endpoints, and the names of the endpoints that quote logs. They change together, so that neither a
+    /// secret nor a log line goes to the server of another configuration.
+    settings: Mutex<(Settings, BTreeMap<String, Channel>, BTreeSet<String>)>,
     received: ReceivedAlerts,
     /// Ends the tasks that send.
     stop: CancellationToken,
@@ -125,10 +126,12 @@ impl Endpoints {
             }
         }
         let channels = inner.node.integration().channels();
+        let quoting = inner.node.integration().quoting_endpoints();
         let has_changed = {
             let mut current = inner.settings.lock();
-            let has_changed = current.0.endpoints != settings.endpoints || current.1 != channels;
-            *current = (settings, channels);
+            let has_changed =
+                current.0.endpoints != settings.endpoints || current.1 != channels || current.2 != quoting;
+            *current = (settings, channels, quoting);
             has_changed
         };
         inner.shared.notify();
@@ -178,16 +181,17 @@ impl Inner {
 
     /// The endpoints of this node's configuration.
     fn configured(&self) -> BTreeMap<EndpointName, Routed> {
-        let (settings, mut channels) = self.settings.lock().clone();
+        let (settings, mut channels, quoting) = self.settings.lock().clone();
         let all = settings.endpoints.into_iter().map(|(name, endpoint)| {
             let channel = channels.remove(name.as_str()).filter(|_| endpoint.kind == Kind::Slack);
-            let route = self.configured_route(&name);
+            let (route, quotes_logs) = (self.configured_route(&name), quoting.contains(name.as_str()));
             (
                 name,
                 Routed {
                     endpoint,
                     route,
                     channel,
+                    quotes_logs,
                 },
             )
         });

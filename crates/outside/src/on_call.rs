@@ -5,6 +5,7 @@ mod heartbeat;
 mod holding;
 mod notifications;
 mod overdue;
+mod quotes;
 mod standby;
 mod unserved;
 
@@ -25,6 +26,7 @@ use self::comparison::Comparison;
 pub(crate) use self::heartbeat::Heartbeat;
 pub(crate) use self::holding::open_keys;
 use self::overdue::Overdue;
+use self::quotes::Quotes;
 pub(crate) use self::standby::Standby;
 pub(crate) use self::unserved::Unserved;
 use crate::client::{PostError, REQUEST_TIMEOUT};
@@ -62,6 +64,7 @@ struct OnCall {
     trouble: Option<Trouble>,
     memory: Arc<Memory>,
     overdue: Overdue,
+    quotes: Quotes,
     /// What the clock of the service has shown in its last answer.
     clock: Option<(Timestamp, Instant)>,
     /// Whether the last request had a wrong time, and is repeated for that.
@@ -90,6 +93,7 @@ pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool)
         trouble: None,
         memory,
         overdue: Overdue::default(),
+        quotes: Quotes::default(),
         clock: None,
         is_correcting: false,
     };
@@ -110,6 +114,9 @@ pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool)
             task.overdue
                 .on_due(&sending, &mut due, &task.comparison.known, obstacle);
         }
+        if is_on {
+            task.quotes.on_due(&sending, &due, &task.comparison.known);
+        }
         let (notices, tries) = task.agenda.next(due, &task.comparison.known, sending.elapsed());
         let pause = match !is_on || notices.is_empty() || sending.paused_until().is_some() {
             true => CHECK_EVERY,
@@ -124,17 +131,19 @@ pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool)
 }
 
 impl OnCall {
-    /// Sends one request. `None` if this node has stopped being the sender while it waited for a connection.
+    /// Sends one request. `None` if this node has stopped being the sender while it waited for logs or a connection.
     async fn send(&mut self, mut notices: Vec<Notice>, tries: u32) -> Option<Next> {
         let Sending { shared, name, .. } = &*self.sending;
         let id = notice::id_of(name.as_str(), &notices, |id| shared.version(&keys::incident(name, id)));
         notice::prepare(&self.sending.routed, &mut notices, id);
         let notices = notices.as_slice();
+        let quoting = self.quotes.added_to(&self.sending, notices).await?;
         let (sending, first, began) = (&*self.sending, &notices.first()?.incident, Instant::now());
         let subject = Subject {
             id: &format!("alert {}", first.id),
             since: first.raised_at,
             tries,
+            has_quote: quoting.iter().any(|notice| !notice.incident.quote().is_empty()),
         };
         let news = self.comparison.without_repetitions(notices);
         let (has_connected, mut first_tries) = (AtomicBool::new(false), Vec::new());
@@ -146,7 +155,7 @@ impl OnCall {
             for_client(Request::of(
                 &sending.routed,
                 sending.node.cluster(),
-                &notice::with_stories(notices, &sending.node.alerts().team().urls()),
+                &notice::with_stories(&quoting, &sending.node.alerts().team().urls()),
                 id,
                 sent_at,
             ))

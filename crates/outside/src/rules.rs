@@ -24,6 +24,7 @@ pub(crate) mod heartbeat;
 pub mod incident;
 pub mod notice;
 pub mod pace;
+pub(crate) mod quote;
 pub mod received;
 pub(crate) mod remembered;
 pub(crate) mod sequel;

@@ -63,6 +63,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) since: Timestamp,
     /// How many times it was tried, this time included.
     pub(crate) tries: u32,
+    /// Whether the request has lines of logs. A refusal may repeat them, so only its status is recorded.
+    pub(crate) has_quote: bool,
 }
 
 /// The result of a request.
@@ -171,7 +173,10 @@ impl Sending {
         let (outcome, reason) = match result {
             Ok(answer) => {
                 let outcome = notice::outcome(&self.routed, answer.status, answer.retry_after, &answer.text);
-                let reason = format!("status {} {}", answer.status, answer.excerpt(&self.routed));
+                let reason = match subject.has_quote && !is_partial {
+                    true => format!("status {}", answer.status),
+                    false => format!("status {} {}", answer.status, answer.excerpt(&self.routed)),
+                };
                 (outcome, reason.trim_end().to_owned())
             }
             Err(err) => (Outcome::NoAnswer, err.to_string()),

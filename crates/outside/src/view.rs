@@ -107,6 +107,7 @@ pub(crate) fn settings(
         endpoint,
         route,
         channel,
+        quotes_logs,
     }: &Routed,
 ) -> Value {
     let mut settings = match endpoint.kind.is_on_call() {
@@ -128,6 +129,9 @@ pub(crate) fn settings(
     };
     if let Some(channel) = channel.as_ref().filter(|channel| !channel.to.is_empty()) {
         (settings["from"], settings["to"]) = (json!(channel.from), json!(channel.to));
+    }
+    if *quotes_logs {
+        settings["quote_logs"] = true.into();
     }
     settings
 }

@@ -134,6 +134,7 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
         id: &id.to_string(),
         since: envelope.timestamp(),
         tries: job.delivery(),
+        has_quote: false,
     };
     let request = || {
         let (content_type, body) = body(&sending.routed.endpoint, &job, &id);

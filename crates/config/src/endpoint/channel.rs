@@ -9,8 +9,6 @@ use serde_json::{Map, Value};
 use super::mail::{MailSecurity, MailServer, is_mail_address};
 use super::{Endpoint, EndpointError, Kind, Secret, Url};
 
-/// The fields of an endpoint that only channels have.
-pub(crate) const CHANNEL_KEYS: [&str; 2] = ["from", "to"];
 /// Maximum number of recipients of a mail. Each takes a round trip to the server.
 const MAX_RECIPIENTS: usize = 20;
 /// The Bot API, unless the endpoint has another URL.

@@ -1,15 +1,18 @@
-//! An endpoint with the settings for which [`Endpoint`] cannot get further fields: its channel, and its route, which is the
-//! services and tags whose alerts an on-call service gets.
+//! An endpoint with the settings for which [`Endpoint`] cannot get further fields: its channel, whether its pages quote logs,
+//! and its route, which is the services and tags whose alerts an on-call service gets.
 
 use bellwether_message::views::Selector;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::reading::merged;
-use super::{CHANNEL_KEYS, Channel, ChannelKind, Endpoint, EndpointError, Kind, Secret, Url};
+use super::{Channel, ChannelKind, Endpoint, EndpointError, Kind, Secret, Url};
 
 /// The fields of an endpoint that form its route.
-pub(crate) const ROUTE_KEYS: [&str; 2] = ["services", "tags"];
+const ROUTE_KEYS: [&str; 2] = ["services", "tags"];
+const QUOTE_LOGS: &str = "quote_logs";
+/// All fields of an endpoint that [`Endpoint`] does not have.
+pub(crate) const FURTHER_KEYS: [&str; 5] = ["services", "tags", "from", "to", QUOTE_LOGS];
 
 /// An endpoint with its route and its channel. Without these, its JSON is that of the [`Endpoint`]. Earlier releases keep and
 /// pass on JSON that they cannot read, and do not offer to send to such an endpoint.
@@ -22,6 +25,8 @@ pub struct Routed {
     pub route: Selector,
     /// `None` for the kinds that [`Kind`] has.
     pub channel: Option<Channel>,
+    /// Whether its pages quote the logged error behind their alert. Default false.
+    pub quotes_logs: bool,
 }
 
 impl Routed {
@@ -44,12 +49,17 @@ impl Routed {
     /// Parses an endpoint that may still lack something, such as its secrets.
     pub(crate) fn parse(mut fields: Map<String, Value>) -> Result<Self, EndpointError> {
         let (route, channel) = (take_route(&mut fields)?, Channel::take(&mut fields)?);
+        let quotes_logs = take_quote_logs(&mut fields)?;
         let endpoint = Endpoint::parse(fields).map_err(with_further_keys)?;
         check_route(endpoint.kind, &route)?;
+        if quotes_logs && !endpoint.kind.is_on_call() {
+            return Err(EndpointError::QuotesOnlyForOnCall);
+        }
         Ok(Self {
             endpoint,
             route,
             channel,
+            quotes_logs,
         })
     }
 
@@ -112,9 +122,10 @@ impl Routed {
         }
     }
 
-    /// Adds the fields of the route and the channel to those of the `Endpoint`.
+    /// Adds the [`FURTHER_KEYS`] to the fields of the `Endpoint`.
     fn beside(&self, mut fields: Map<String, Value>) -> Map<String, Value> {
         fields.extend(fields_of(&self.route));
+        fields.extend(self.quotes_logs.then(|| (QUOTE_LOGS.to_owned(), true.into())));
         if let Some(channel) = &self.channel {
             channel.put(&mut fields);
         }
@@ -128,6 +139,7 @@ impl From<Endpoint> for Routed {
             endpoint,
             route: Selector::default(),
             channel: None,
+            quotes_logs: false,
         }
     }
 }
@@ -143,11 +155,13 @@ impl TryFrom<Map<String, Value>> for Routed {
 
     fn try_from(mut fields: Map<String, Value>) -> Result<Self, EndpointError> {
         let (route, channel) = (take_route(&mut fields)?, Channel::take(&mut fields)?);
+        let quotes_logs = take_quote_logs(&mut fields)?;
         let endpoint = serde_json::from_value(fields.into()).map_err(|err| EndpointError::Fields(err.to_string()))?;
         Ok(Self {
             endpoint,
             route,
             channel,
+            quotes_logs,
         })
     }
 }
@@ -169,12 +183,17 @@ fn with_further_keys(err: EndpointError) -> EndpointError {
         EndpointError::Fields(words) if words.starts_with("unknown field") => {
             // Clients give that field as `severity`.
             let words = words.replace(", `least_severity`", "");
-            EndpointError::Fields(format!(
-                "{words}, `{}`",
-                [ROUTE_KEYS, CHANNEL_KEYS].concat().join("`, `")
-            ))
+            EndpointError::Fields(format!("{words}, `{}`", FURTHER_KEYS.join("`, `")))
         }
         err => err,
+    }
+}
+
+fn take_quote_logs(fields: &mut Map<String, Value>) -> Result<bool, EndpointError> {
+    match fields.remove(QUOTE_LOGS) {
+        None | Some(Value::Null) => Ok(false),
+        Some(Value::Bool(is_wanted)) => Ok(is_wanted),
+        Some(_) => Err(EndpointError::Fields(format!("`{QUOTE_LOGS}` must be true or false"))),
     }
 }
 

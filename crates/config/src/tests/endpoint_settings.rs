@@ -95,6 +95,24 @@ fn a_route_is_read_shown_reloaded_and_checked() {
 }
 
 #[test]
+fn only_an_on_call_service_that_asks_for_it_quotes_logs() {
+    let plain = text(Path::new("/etc"));
+    let with = |value: &str| resolve(&format!("{plain}quote_logs = {value}"));
+    let quoting = |config: &Config| Vec::from_iter(config.integration.quoting_endpoints.clone());
+    let config = with("true").unwrap();
+    assert_eq!(quoting(&config), ["chat"]);
+    assert_eq!(quoting(&resolve(&config.to_toml()).unwrap()), ["chat"]);
+    assert!(quoting(&with("false").unwrap()).is_empty());
+    assert_eq!(resolve(&plain).unwrap().changes(&config).live, ["endpoints"]);
+    assert!(refusal(with("3")).contains("quote_logs"));
+    let of_webhook = refusal(resolve(&plain.replace("max_requests = 2", "quote_logs = true")));
+    assert!(
+        of_webhook.contains("`quote_logs` is for on-call services"),
+        "{of_webhook}"
+    );
+}
+
+#[test]
 fn the_recipients_of_channels_are_read_shown_and_reloaded() {
     let folder = tempfile::tempdir().unwrap();
     let text = format!(

@@ -12,6 +12,7 @@ use bellwether_delivery::{Reason, Refusal, pattern_warning, without_byte_order_m
 use bellwether_delivery::{Selecting, may_define};
 use bellwether_message::dead_letter::DEAD_LETTERS;
 use bellwether_outside::rules::EndpointName;
+use bellwether_outside::rules::endpoint::Selection;
 use bellwether_outside::rules::health::{Switch, without_answer};
 use bellwether_outside::rules::received::{ReceiveError, ReceivedAlert};
 use bellwether_outside::{ChangeError, EndpointView, Endpoints};
@@ -60,7 +61,8 @@ list_routes! {
     /// body exactly {kind?: 'webhook'|'pagerduty'|'slack'|'alertmanager'|'email'|'ntfy'|'telegram'|'discord'|'teams',
     ///   url? from?: text|null, to?: text[]|null,
     ///   secrets? patterns? services? tags?: text[]|null, body?: 'cloudevents'|'payload'|null, order_by?: text (level:2)|null,
-    ///   max_requests?: 1..64|null, severity?: 'info'|'warning'|'error'|'critical'|null, level?: 1..3|null}
+    ///   max_requests?: 1..64|null, severity?: 'info'|'warning'|'error'|'critical'|null, level?: 1..3|null,
+    ///   quote_logs?: boolean|null}
     /// 200 Endpoint - the endpoint as it is now
     PUT "/v1/endpoints/{name}" put_endpoint = put, needs AdministerEndpoints, with NAME,
         errors BadQuery UnknownEndpoint UnknownType NotControlled NotStored EndpointConflict;
@@ -192,7 +194,11 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         return Err(Refusal::violation(Violation::InvalidPayload, &[], words));
     };
     let endpoints = endpoints(&api)?;
-    let defined = endpoints.preview(&name, fields.clone()).map_err(refusal)?;
+    let mut defined = endpoints.preview(&name, fields.clone()).map_err(refusal)?;
+    if fields.get("quote_logs") == Some(&Value::Bool(true)) || endpoints.quotes_logs(&name) {
+        // Its pages may quote any line, so the client needs the rights for a webhook with this pattern.
+        defined.patterns.extend("logging/*".parse::<Selection>().ok());
+    }
     let present = endpoints.defined(&name);
     may_define(
         &client,

@@ -106,6 +106,28 @@ async fn defining_an_endpoint_needs_its_own_right_and_that_to_receive_its_messag
 }
 
 #[tokio::test]
+async fn an_endpoint_that_quotes_logs_is_only_for_a_client_that_may_read_all_logs() {
+    let (server, _) = closed_server().await;
+    let plain = json!({"kind": "slack", "url": "http://10.0.0.1/a"});
+    let (quoting, moved) = (json!({"quote_logs": true}), json!({"url": "http://10.0.0.1/b"}));
+    for (logs, fields, status) in [
+        ("logging:logs:shop:*", &plain, 200),
+        ("logging:logs:shop:*", &quoting, 403),
+        ("logging:*", &quoting, 200),
+        ("logging:logs:shop:*", &moved, 403),
+        ("logging:*", &moved, 200),
+    ] {
+        let grant = Grant {
+            administer_endpoints: true,
+            ..grant(&["alerts:*", logs], &[])
+        };
+        let define = format!("PUT /v1/endpoints/chat {fields}");
+        let answer = server.client_with(&grant).await.call(&define).await;
+        assert_eq!(answer.status, status, "{logs}, {fields}: {answer:?}");
+    }
+}
+
+#[tokio::test]
 async fn prometheus_sends_its_alerts_as_to_alertmanager() {
     let server = TestServer::start().await;
     server.node.integration().enable();

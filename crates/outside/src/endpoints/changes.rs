@@ -21,6 +21,12 @@ impl Endpoints {
         self.inner.defined().remove(name).map(|routed| routed.endpoint)
     }
 
+    /// Whether a client has defined the endpoint with `quote_logs`.
+    #[doc(hidden)]
+    pub fn quotes_logs(&self, name: &EndpointName) -> bool {
+        self.inner.defined().get(name).is_some_and(|routed| routed.quotes_logs)
+    }
+
     /// The endpoint that [`set`](Self::set) would define with these fields.
     ///
     /// # Errors

@@ -18,8 +18,9 @@ use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
 pub(crate) use self::alertmanager::add_labels;
 use self::chat::{Row, SLACK};
 pub(crate) use self::mail::id_of;
+pub(crate) use self::page::{one_line, own_kind};
 pub(crate) use self::story::with_stories;
-use crate::rules::incident::{Event, Notice};
+use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::pace::Outcome;
 use crate::rules::received::name_in;
 
@@ -170,7 +171,7 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
             let links = [("Runbook", runbook), ("Source", incident.context.get(GENERATOR_URL))].into_iter();
             let links = links.filter_map(|(text, url)| Some(json!({"text": text, "href": link(url)?})));
             let story = incident.story().map(|url| json!({"text": "Story", "href": url}));
-            return json!({
+            let mut event = json!({
                 "routing_key": routing_key,
                 "event_action": "trigger",
                 "dedup_key": dedup_key,
@@ -189,11 +190,20 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
                     },
                 },
             });
+            if let Some((details, log)) = event.pointer_mut("/payload/custom_details").zip(quoted(incident)) {
+                details["log"] = log.into();
+            }
+            return event;
         }
         Event::Acknowledge => "acknowledge",
         Event::Resolve => "resolve",
     };
     json!({"routing_key": routing_key, "event_action": action, "dedup_key": dedup_key})
+}
+
+/// The quotation of an incident as one text, if it has one.
+fn quoted(incident: &Incident) -> Option<String> {
+    Some(incident.quote().join("\n")).filter(|text| !text.is_empty())
 }
 
 /// A link that the services accept. They refuse the whole alert for an invalid link.
@@ -226,7 +236,6 @@ mod tests {
     use bellwether_message::Severity;
 
     use super::*;
-    use crate::rules::incident::Incident;
 
     pub(super) fn notice(event: Event) -> Notice {
         let incident = Incident {

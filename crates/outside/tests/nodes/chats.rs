@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bellwether::alerts::{NewSilence, Selector};
 use bellwether::catalogue::families::metrics::PerformanceMetric;
 use bellwether::metrics::{Threshold, ThresholdScope};
-use bellwether::{Node, ThresholdKind, ThresholdRule};
+use bellwether::{Draft, Instance, Node, ThresholdKind, ThresholdRule, Topic};
 use bellwether_outside::{Endpoints, Settings};
 use bellwether_tests::Lab;
 use serde_json::{Value, json};
@@ -234,6 +234,55 @@ async fn each_service_is_told_each_state_of_what_is_routed_to_it_and_not_silence
         let told = stage.endpoints.notifications(&id).into_iter();
         assert_eq!(told.filter(|one| one.recipient == service.kind).count(), 5);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quoted_line_stays_text_and_each_page_of_a_full_message_has_one() {
+    let stage = Stage::start().await;
+    for service in &SERVICES {
+        stage.set(service.kind, &json!({"quote_logs": true})).await;
+    }
+    sleep(Duration::from_secs(5)).await;
+    for number in 0..20 {
+        let (name, text) = (format!("s{number}"), MARKUP.replace('\n', "\r").repeat(50));
+        let record = Draft::new(Topic::new(&format!("logs:{name}:error")).unwrap(), "log");
+        let record = record.text(format!("no{number}. {text}"));
+        stage.node.publish(Instance::Logging, &record).unwrap();
+        let context = json!({"service": name, "status": "unhealthy", "output": "x".repeat(500)});
+        let program = stage.node.integration();
+        program
+            .broadcast_alert("service_health_failure", "error", "it fails", context)
+            .unwrap();
+    }
+    sleep(Duration::from_secs(45)).await;
+    for service in &SERVICES {
+        let (texts, refused) = stage.told(service);
+        let text = texts.join("\n");
+        let quoted = Vec::from_iter(text.lines().filter(|line| line.starts_with("Log at ")));
+        let remedies = text.matches("\nTo do: ").count();
+        assert_eq!((quoted.len(), remedies, refused), (20, 20, 0), "{text}");
+        let is_text = |line: &&str| !line.contains('\r') && !service.active.iter().any(|markup| line.contains(markup));
+        assert!(quoted.iter().all(is_text), "{}: {text}", service.kind);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_page_gives_the_time_of_a_value_whose_series_has_gone_silent() {
+    let stage = Stage::start().await;
+    let mut rule = ThresholdRule::new("full", "used", ThresholdKind::Max);
+    rule.critical = Some(90.0);
+    let (labels, scope) = (Default::default(), ThresholdScope::Node);
+    let threshold = Threshold { rule, labels, scope };
+    stage.node.metric_table().set(threshold).unwrap();
+    let metric = PerformanceMetric::new("used", 97_u32, "percent");
+    stage.node.publish_typed(&metric, None).unwrap();
+    sleep(Duration::from_mins(20)).await;
+    let texts = stage.told(&SERVICES[0]).0;
+    assert_eq!(texts.len(), 2, "{texts:?}");
+    assert!(
+        texts[0].contains("is 97, above") && texts[1].contains("is 97 as of 20"),
+        "{texts:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,5 +13,6 @@ mod mail;
 mod on_call;
 mod pages;
 mod proxies;
+mod quotes;
 mod restarts;
 mod webhooks;

@@ -135,6 +135,9 @@ struct Set {
     /// Remove the services and tags that were set before
     #[arg(long)]
     reset_route: bool,
+    /// Whether pages quote the logged error behind their alert
+    #[arg(long, value_name = "BOOL")]
+    quote_logs: Option<bool>,
 }
 
 /// The value of `--url`.
@@ -193,6 +196,7 @@ impl Set {
             ("level", self.level.map(Value::from)),
             ("services", route(&self.services)),
             ("tags", route(&self.tags)),
+            ("quote_logs", self.quote_logs.map(Value::from)),
         ]);
         match fields.is_empty() {
             true => Err(arguments::error("give at least one setting, such as --url")),
@@ -290,6 +294,7 @@ mod tests {
             other => panic!("{line}: {other:?}"),
         };
         assert_eq!(fields("--max-requests 2"), json!({"max_requests": 2}));
+        assert_eq!(fields("--quote-logs false"), json!({"quote_logs": false}));
         assert_eq!(
             fields("--kind webhook --url https://a.example/x --pattern events/a --pattern alerts/* --body payload"),
             json!({"kind": "webhook", "url": "https://a.example/x", "patterns": ["events/a", "alerts/*"], "body": "payload"})

@@ -29,6 +29,8 @@ const CAUSE: &str = "$bw:cause";
 const PARTS: &str = "$bw:parts";
 /// The link to the story. Only in the copy of a notice that is being sent, since the linked node may stop.
 const STORY: &str = "$bw:story";
+/// The lines that a page quotes. Only in the copy of a notice that is being sent, since incidents are shared and stored.
+const QUOTE: &str = "$bw:quote";
 
 /// The mail that has opened an incident.
 #[derive(Debug, Serialize, Deserialize)]
@@ -117,6 +119,15 @@ impl Incident {
 
     pub(crate) fn story(&self) -> Option<&str> {
         self.context.get(STORY)?.as_str()
+    }
+
+    pub(crate) fn set_quote(&mut self, lines: &[String]) {
+        self.context.insert(QUOTE.to_owned(), lines.into());
+    }
+
+    pub(crate) fn quote(&self) -> Vec<&str> {
+        let lines = self.context.get(QUOTE).and_then(Value::as_array);
+        lines.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
     /// False if the title may have lost its end.
@@ -281,7 +292,7 @@ fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    [FAILING, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY].contains(&name)
+    [FAILING, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY, QUOTE].contains(&name)
 }
 
 fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {

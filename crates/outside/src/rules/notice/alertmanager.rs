@@ -8,7 +8,7 @@ use bellwether_message::Timestamp;
 use bellwether_message::views::Tags;
 use serde_json::{Value, json};
 
-use super::{ANNOTATIONS, GENERATOR_URL, alert_type, link, listed};
+use super::{ANNOTATIONS, GENERATOR_URL, alert_type, link, listed, quoted};
 use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::received::name_in;
 
@@ -48,6 +48,7 @@ pub(super) fn alert(Notice { event, incident }: &Notice, cluster: &str, now: Tim
     if let Some(by) = &incident.acknowledged_by {
         annotations.insert("acknowledged_by".to_owned(), by.clone());
     }
+    annotations.extend(quoted(incident).map(|text| ("log".to_owned(), text)));
     annotations.extend(incident.story().map(|url| ("story_url".to_owned(), url.to_owned())));
     let mut alert = BTreeMap::from([
         ("labels", json!(labels)),

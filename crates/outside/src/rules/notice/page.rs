@@ -84,11 +84,12 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
                 .whole(&format!("To do: {}", remedy(incident)))
                 .or_else(|| room.whole(SHORT_REMEDY));
             let acknowledge = to_acknowledge(incident).and_then(|line| room.whole(&line));
-            lines.extend([
-                details(incident).and_then(|details| room.cut(&details, 1)),
-                remedy,
-                acknowledge,
-            ]);
+            let quote = incident.quote();
+            let parts = if quote.is_empty() { 1 } else { 2 };
+            lines.push(details(incident).and_then(|details| room.cut(&details, parts)));
+            // The last line tells most, so it gets its room first.
+            let quote = Vec::from_iter(quote.iter().rev().map(|line| room.cut(line, 1)));
+            lines.extend(quote.into_iter().rev().chain([remedy, acknowledge]));
         }
     }
     Vec::from_iter(lines.into_iter().flatten().chain(link)).join("\n")
@@ -186,7 +187,7 @@ fn own_remedy(incident: &Incident) -> Option<(&str, &str)> {
 }
 
 /// `None` for the alert of a program.
-fn own_kind(incident: &Incident) -> Option<Kind> {
+pub(crate) fn own_kind(incident: &Incident) -> Option<Kind> {
     match Kind::of_alert(&incident.key, &incident.node, &incident.context)? {
         // A single node that is cut off uses the key of its own failure.
         Kind::NodeFailure if incident.context.contains_key("nodes") => Some(Kind::NodeCutOff),
@@ -195,7 +196,7 @@ fn own_kind(incident: &Incident) -> Option<Kind> {
 }
 
 /// A line break in users' text could pass for a further notice, or for a header of a mail.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.replace(
         |letter: char| letter.is_control() || ('\u{2028}'..='\u{202E}').contains(&letter),
         " ",

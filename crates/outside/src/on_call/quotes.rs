@@ -1,0 +1,161 @@
+//! Searches the logs for the lines that pages quote.
+//!
+//! The search for a page begins as soon as the page is due, so the pages of one moment wait together. Its result also serves
+//! further tries, and the repetitions for Alertmanager.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether::access::{Access, Credentials};
+use bellwether::alerts::Level;
+use bellwether::catalogue::log_record::LogRecord;
+use bellwether::subscriptions::{Query, Search, SubscribeOptions};
+use bellwether::{Delivery, Instance, Node, Pattern, ReplayFrom};
+use bellwether_message::Severity;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::rules::Kind;
+use crate::rules::incident::{Event, Incident, Notice};
+use crate::rules::quote::{Evidence, Logged};
+use crate::sending::Sending;
+
+/// A page goes out without a quote if its lines are not found within this time.
+const FOUND_WITHIN: Duration = Duration::from_secs(2);
+/// Searches of one endpoint that run at once. Further searches wait, and that counts towards [`FOUND_WITHIN`].
+const SEARCHES_AT_ONCE: usize = 8;
+/// The last errors that a search takes. The journal has a record for each line of a traceback.
+const ERROR_RECORDS: u32 = 256;
+/// The last records of any level that a search takes, for the last words of a program.
+const LAST_RECORDS: u32 = 16;
+
+/// The quotes of one endpoint. Dropping it ends the searches.
+pub(super) struct Quotes {
+    /// By the id of each incident that is due or known: the escalation level of its page, and the lines once they are found.
+    of_incidents: BTreeMap<String, (Level, watch::Receiver<Option<Vec<String>>>)>,
+    searches: JoinSet<()>,
+    permits: Arc<Semaphore>,
+}
+
+impl Default for Quotes {
+    fn default() -> Self {
+        Self {
+            of_incidents: BTreeMap::new(),
+            searches: JoinSet::new(),
+            permits: Arc::new(Semaphore::new(SEARCHES_AT_ONCE)),
+        }
+    }
+}
+
+impl Quotes {
+    /// Begins the searches for new pages, and forgets the quotes of incidents that are over.
+    pub(super) fn on_due(&mut self, sending: &Sending, due: &[Notice], known: &[Incident]) {
+        if !sending.routed.quotes_logs {
+            return;
+        }
+        while self.searches.try_join_next().is_some() {}
+        let repeated = known.iter().filter(|_| is_repeated(sending));
+        let needed = due.iter().map(|notice| &notice.incident).chain(repeated);
+        let needed = BTreeSet::from_iter(needed.map(|incident| &incident.id));
+        self.of_incidents.retain(|id, _| needed.contains(id));
+        for notice in due {
+            self.ask(sending, notice);
+        }
+    }
+
+    /// Copies notices, and adds their quotes. `None` if this node has to stop sending during the wait.
+    pub(super) async fn added_to(&mut self, sending: &Sending, notices: &[Notice]) -> Option<Vec<Notice>> {
+        let asked = Vec::from_iter(notices.iter().map(|notice| self.ask(sending, notice)));
+        let mut notices = notices.to_vec();
+        for (notice, found) in notices.iter_mut().zip(asked) {
+            let mut lines = None;
+            if let Some(mut found) = found {
+                let waited = sending
+                    .stop
+                    .run_until_cancelled(found.wait_for(Option::is_some))
+                    .await?;
+                lines = waited.ok().and_then(|lines| lines.clone());
+            }
+            notice.incident.set_quote(&lines.unwrap_or_default());
+        }
+        Some(notices)
+    }
+
+    /// The result of the search for a notice, which begins now unless it has begun. `None` if the notice quotes nothing.
+    fn ask(&mut self, sending: &Sending, notice: &Notice) -> Option<watch::Receiver<Option<Vec<String>>>> {
+        let Notice { event, incident } = notice;
+        let has_quote = notice.is_page() || (is_repeated(sending) && *event != Event::Resolve);
+        if !sending.routed.quotes_logs || !has_quote {
+            return None;
+        }
+        let level = incident.level();
+        if let Some((_, found)) = self.of_incidents.get(&incident.id).filter(|(at, _)| *at == level) {
+            return Some(found.clone());
+        }
+        let evidence = Evidence::of(incident)?;
+        let (result, found) = watch::channel(None);
+        let deadline = Instant::now() + FOUND_WITHIN;
+        let finding = find(sending.node.clone(), evidence, self.permits.clone(), deadline);
+        self.searches
+            .spawn(async move { drop(result.send_replace(Some(finding.await))) });
+        self.of_incidents.insert(incident.id.clone(), (level, found.clone()));
+        Some(found)
+    }
+}
+
+/// Alertmanager replaces the annotations of an alert with those of each repetition.
+fn is_repeated(sending: &Sending) -> bool {
+    sending.routed.endpoint.kind == Kind::Alertmanager
+}
+
+/// The lines to quote, of the records that are found until the `deadline`.
+async fn find(node: Node, evidence: Evidence, permits: Arc<Semaphore>, deadline: Instant) -> Vec<String> {
+    let (mut errors, mut last) = (None, None);
+    let searching = async {
+        let _permit = permits.acquire().await;
+        errors = Box::pin(search(&node, &evidence, Some(Severity::Error), ERROR_RECORDS)).await;
+        if evidence.may_be_last_words() {
+            last = Box::pin(search(&node, &evidence, None, LAST_RECORDS)).await;
+        }
+    };
+    if timeout_at(deadline, searching).await.is_err() {
+        tracing::debug!(host = %evidence.host, "the logs for a page were not found in time");
+    }
+    evidence.quote(&errors.unwrap_or_default(), &last.unwrap_or_default())
+}
+
+/// The `last` records that may be the evidence, from this `severity` on, oldest first.
+async fn search(node: &Node, evidence: &Evidence, severity: Option<Severity>, last: u32) -> Option<Vec<Logged>> {
+    let search = Search {
+        query: Query {
+            services: evidence.services.clone(),
+            since: Some(evidence.since.as_millis()),
+            until: Some(i64::MAX),
+            last: Some(last),
+            by_own_time: true,
+            skips_summaries: true,
+            ..Query::default()
+        },
+        hosts: [evidence.host.clone()].into(),
+        ..Search::default()
+    };
+    let mut options = SubscribeOptions::default();
+    (options.from, options.severity, options.reads_history) = (ReplayFrom::Time(evidence.since), severity, true);
+    // The rights were checked when the endpoint was defined.
+    let caller = Access::open().authenticate(Credentials::Anonymous, node.timestamp());
+    let (all, search) = (Pattern::new("*").ok()?, Some((search, caller.ok()?)));
+    let opened = node.subscribe_without_report(Instance::Logging, [all], options, search);
+    let (mut subscription, mut found) = (opened.await.ok()?, Vec::new());
+    loop {
+        match subscription.next().await {
+            Some(Delivery::Message(message)) => {
+                let record = LogRecord::read(message.topic(), message.payload());
+                found.push(Logged::new(record, message.timestamp()));
+            }
+            Some(Delivery::Live(_)) | None => return Some(found),
+            Some(_) => {}
+        }
+    }
+}
