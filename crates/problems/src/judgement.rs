@@ -52,8 +52,15 @@ pub struct Judged {
     pub acknowledged_by: Option<String>,
     /// If its alert is silenced: `silenced`, or `silenced on HOSTS` if other hosts have the problem, too.
     pub silenced: Option<String>,
-    /// The key of the listed problem from which it follows.
+    /// The key of the listed problem from which it follows, or of which it is a part.
     pub follows: Option<String>,
+}
+
+impl Judged {
+    /// The remedy, unless that of its cause is enough. A stream may need further steps if its home does not return.
+    pub fn own_remedy(&self) -> Option<&str> {
+        (self.follows.is_none() || self.check == Check::Streams).then_some(self.remedy.as_str())
+    }
 }
 
 impl From<Problem> for Judged {
@@ -82,7 +89,12 @@ impl fmt::Display for Judged {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.words)?;
         if let Some(cause) = &self.follows {
-            write!(f, " (follows from {cause})")?;
+            let relation = if self.kind == Kind::UnitFailing {
+                "part of"
+            } else {
+                "follows from"
+            };
+            write!(f, " ({relation} {cause})")?;
         }
         if let Some(silenced) = &self.silenced {
             write!(f, " ({silenced})")?;

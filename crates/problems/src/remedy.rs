@@ -1,21 +1,23 @@
 //! Puts real names into the remedies of the table, so that their commands can be pasted.
 //!
-//! A placeholder is a word of capitals in a command between backticks. `KEY` is the key of the alert, and `NODE` each node that
-//! has the problem. Any other, such as `STORE`, is the field of the context with that name in lower case, or else the subject.
-
-use serde_json::Value;
+//! A placeholder is a word of capitals in a command between backticks. `KEY` is the key of the alert, `NODE` each node that
+//! has the problem, `HOST` the first of these nodes, and `UNIT` the name under which a service logs. Any other, such as `STORE`,
+//! is the field of the context with that name in lower case, or else the subject.
 
 use crate::problem::REMEDY;
 use crate::words::shortened;
 use crate::{Kind, Problem};
 
+/// The series that counts the errors in the logs of a host.
+const LOG_ERRORS: &str = "bellwether.log_errors";
+
 impl Problem {
     /// What to do: its own remedy, or that of its row with real names.
     pub fn advice(&self) -> String {
-        if let Some(own) = self.context.get(REMEDY).and_then(Value::as_str) {
+        if let Some(own) = self.text(REMEDY) {
             return own.to_owned();
         }
-        let parts = self.kind.row().remedy.split('`').zip([false, true].into_iter().cycle());
+        let parts = self.template().split('`').zip([false, true].into_iter().cycle());
         parts
             .map(|(part, is_command)| {
                 if is_command {
@@ -25,6 +27,21 @@ impl Problem {
                 }
             })
             .collect()
+    }
+
+    /// The remedy of the row, unless the context shows where to look for the cause.
+    fn template(&self) -> &'static str {
+        match self.kind {
+            Kind::MetricCritical | Kind::MetricWarning if self.text("metric_name") == Some(LOG_ERRORS) => {
+                "read the errors with `bellwether logs --host=HOST -p error -n 50`, or change the threshold"
+            }
+            Kind::ResourceCritical | Kind::ResourceWarning
+                if self.text("resource") == Some("disk") && self.text("mount").is_some() =>
+            {
+                "on that host, find what fills the disk with `du -xh -d 2 MOUNT`, or enlarge the disk"
+            }
+            kind => kind.row().remedy,
+        }
     }
 
     /// A command that takes a node is given once for each node.
@@ -38,10 +55,12 @@ impl Problem {
         } else {
             self.key()
         };
-        let mut commands = Vec::from_iter(nodes.into_iter().map(|node| {
+        let mut commands = Vec::from_iter(nodes.iter().map(|&node| {
             command(template, |placeholder| match placeholder {
                 "KEY" => &key,
                 "NODE" => node,
+                "HOST" => nodes.first().copied().unwrap_or(node),
+                "UNIT" => self.checked_unit().unwrap_or(&self.subject),
                 other => self.name_for(other),
             })
         }));
@@ -51,26 +70,33 @@ impl Problem {
     }
 
     fn name_for(&self, placeholder: &str) -> &str {
-        let field = self.context.get(&placeholder.to_ascii_lowercase());
-        field.and_then(Value::as_str).unwrap_or(&self.subject)
+        self.text(&placeholder.to_ascii_lowercase()).unwrap_or(&self.subject)
+    }
+
+    /// The check of a unit may have another name than the unit. Its output ends with the command for the unit's journal.
+    fn checked_unit(&self) -> Option<&str> {
+        let (_, unit) = self.text("output")?.rsplit_once("; see `journalctl -u ")?;
+        Some(unit.strip_suffix('`')?.trim_matches('\''))
+    }
+
+    fn text(&self, field: &str) -> Option<&str> {
+        self.context.get(field)?.as_str()
     }
 }
 
 /// A command between backticks, with a name for each placeholder. A shell reads each name as one argument.
 pub fn command<'a>(template: &str, name_for: impl Fn(&str) -> &'a str) -> String {
     let mut words = Vec::from_iter(template.split(' '));
-    // A name that begins with `-` is never the value of an option in our own commands, so it can follow `--`.
+    // A name that begins with `-` can follow `--`, since the value of an option is written as `--option=NAME`.
     let looks_like_option = |word: &&str| is_placeholder(word) && name_for(word).starts_with('-');
     if template.starts_with("bellwether ") && words.iter().any(looks_like_option) {
         words.push("--");
         words.sort_by_key(|word| is_placeholder(word));
     }
-    let filled = words.into_iter().map(|word| {
-        if is_placeholder(word) {
-            quoted(name_for(word))
-        } else {
-            word.to_owned()
-        }
+    let filled = words.into_iter().map(|word| match word.split_once('=') {
+        Some((option, value)) if is_placeholder(value) => format!("{option}={}", quoted(name_for(value))),
+        _ if is_placeholder(word) => quoted(name_for(word)),
+        _ => word.to_owned(),
     });
     format!("`{}`", Vec::from_iter(filled).join(" "))
 }
@@ -99,7 +125,52 @@ fn quoted(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use bellwether_message::NodeId;
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn the_first_command_shows_the_cause() {
+        let of_unit = json!({"output": "nginx has failed (exit-code); see `journalctl -u nginx`"});
+        for (kind, subject, context, first) in [
+            (
+                Kind::ServiceHealthFailure,
+                "shop",
+                json!({}),
+                "bellwether logs --host=b --service=shop -n 50",
+            ),
+            (
+                Kind::ServiceHealthFailure,
+                "-a b",
+                json!({}),
+                "bellwether logs --host=b --service='-a b' -n 50",
+            ),
+            (
+                Kind::ServiceHealthFailure,
+                "web",
+                of_unit,
+                "bellwether logs --host=b --service=nginx -n 50",
+            ),
+            (
+                Kind::MetricCritical,
+                "b:x",
+                json!({"metric_name": LOG_ERRORS}),
+                "bellwether logs --host=b -p error -n 50",
+            ),
+            (
+                Kind::ResourceWarning,
+                "b:x",
+                json!({"resource": "disk", "mount": "/my data"}),
+                "du -xh -d 2 '/my data'",
+            ),
+        ] {
+            let nodes = ["b", "c"].map(|node| NodeId::new(node).unwrap());
+            let advice = Problem::new(kind, subject, "").context(context).nodes(nodes).advice();
+            assert_eq!(advice.split('`').nth(1), Some(first));
+            assert!(!advice.contains("--host=c"), "{advice}");
+        }
+    }
 
     #[test]
     fn no_command_of_any_row_keeps_a_placeholder() {

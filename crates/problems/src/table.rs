@@ -47,12 +47,12 @@ table! {
         .doctor(Check::Members, Level::Warning,
             "messages published there do not arrive here, and what only those disks have is missing")
         .prometheus(&["NodeDown", "MemberDown", "NodeMissing"])
-        .remedy("bellwethermemberdown", "start the node; if it is gone for good, run `bellwether forget NODE`");
+        .remedy("bellwethermemberdown", "start the host, or its node; if it is gone for good, run `bellwether forget NODE`");
     /// Nodes have lost most of the mesh.
     NodeCutOff = "node_cut_off": Row::new(Condition, Mesh, Critical, "node").after_seconds(5)
         .doctor(Check::Members, Level::Warning, "what the other nodes publish does not arrive there")
         .prometheus(&["ViewsDiffer"])
-        .remedy("the-alert-node_cut_off", "check their network, and whether the other nodes run");
+        .remedy("the-alert-node_cut_off", "check their network, and whether the other hosts run");
     /// More than five members were lost together.
     NodesLost = "nodes_lost": Row::new(Condition, Mesh, Critical, "remedy").after_seconds(5)
         .doctor(Check::Members, Level::Warning,
@@ -64,7 +64,7 @@ table! {
         .doctor(Check::Members, Level::Warning,
             "what only its disk has is missing: messages, and jobs of work groups that wait")
         .prometheus(&["NodeOverdue"])
-        .remedy("bellwethernodeoverdue", "start the node, or run `bellwether forget NODE`");
+        .remedy("bellwethernodeoverdue", "start the host, or its node; if it is gone for good, run `bellwether forget NODE`");
     /// A member has crashed three times within ten minutes.
     NodeCrashing = "node_crashing": Row::new(Condition, Member, Error, "node")
         .prometheus(&["NodeRestarts"])
@@ -202,7 +202,8 @@ table! {
     ServiceHealthFailure = "service_health_failure": Row::new(Condition, Client, Error, "status").after_seconds(30)
         .doctor(Check::Services, Level::Warning, "it has reported so, has stopped to report, or its check fails")
         .remedy("the-alert-service_health_failure",
-            "repair it; if it is gone for good, remove its check, or if it has none, run `bellwether services NAME --forget`");
+            "read its logs with `bellwether logs --host=HOST --service=UNIT -n 50`; if it is gone for good, remove its check, \
+             or if it has none, run `bellwether services NAME --forget`");
     /// A service works, but not well, or its check exits with 1.
     ServiceDegraded = "service_degraded": Row::new(Condition, Client, Warning, "grace_ms").after_seconds(30)
         .doctor(Check::Services, Level::Warning, "it has reported so, or its check has")
@@ -328,7 +329,7 @@ table! {
     /// A list of facts could not be read, or not completely.
     NotChecked = "not_checked": Row::without_alert(Mesh, Warning, "it concerns one request")
         .doctor(Check::Node, Level::Unknown, "there may be further problems")
-        .remedy("problems-without-an-alert", "try again, at another node, or with a token that may see everything");
+        .remedy("problems-without-an-alert", "try again, on another host, or with a token that may see everything");
     /// The host of the node that was asked lacks the node's address.
     AddressLost = "address_lost": Row::without_alert(OwnNode, Critical, "the other nodes raise `node_failure`")
         .doctor(Check::Address, Level::Critical,
@@ -354,7 +355,7 @@ table! {
             "nodes of different versions work together, but the features of the newer version do not work on all of \
              them")
         .prometheus(&["VersionsDiffer"])
-        .remedy("bellwetherversionsdiffer", "finish the upgrade, one node after the other");
+        .remedy("bellwetherversionsdiffer", "finish the upgrade, one host after the other");
     /// NATS listeners read the same subject differently.
     NatsSubjectsDiffer = "nats_subjects_differ": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Nats, Level::Warning,
@@ -409,14 +410,14 @@ table! {
     Restoring = "restoring": Row::without_alert(OwnNode, Warning, PASSES)
         .doctor(Check::Storage, Level::Warning,
             "the disk lacks messages that other nodes have; until they are back, replays read them there")
-        .remedy("problems-without-an-alert", "keep the other nodes running; if it stays so, start the nodes that are down");
+        .remedy("problems-without-an-alert", "keep the other hosts running; if it stays so, start the hosts that are down");
     /// Instances on disk have fewer complete copies than they should.
     CopiesMissing = "copies_missing": Row::without_alert(OwnNode, Warning, PASSES)
         .doctor(Check::Storage, Level::Warning, "messages that exist on one disk only are lost with it")
         .prometheus(&["CopiesMissing"])
         .remedy("bellwethercopiesmissing",
-            "wait some minutes; if it stays so, start more nodes or lower `copies`, and set the same `copies` on all \
-             nodes");
+            "wait some minutes; if it stays so, start more hosts or lower `copies`, and set the same `copies` on all \
+             hosts");
     /// A node has dropped or refused messages within the last minute.
     MessagesDropped = "messages_dropped": Row::without_alert(OwnNode, Warning,
             "subscribers get a gap, and publishers an error")
@@ -456,7 +457,7 @@ table! {
     ServiceUnknown = "service_unknown": Row::without_alert(Mesh, Warning, "the absent node has the alert")
         .explained_by(LOSSES)
         .doctor(Check::Services, Level::Warning, "the service may have gone with its host")
-        .remedy("bellwethermemberdown", "start the node; if it is gone for good, run `bellwether forget NODE`");
+        .remedy("bellwethermemberdown", "start the host, or its node; if it is gone for good, run `bellwether forget NODE`");
     /// Some deliveries to a named subscription fail.
     SubscriptionDegraded = "subscription_degraded": Row::without_alert(Mesh, Warning, WORKS)
         .doctor(Check::Subscriptions, Level::Warning, "its messages may be slowed down")

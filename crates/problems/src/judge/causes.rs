@@ -1,26 +1,63 @@
 //! Which problems only follow from other problems.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, Severity};
 
 use crate::{Check, Facts, Judged, Kind};
 
-/// Sets [`Judged::follows`], and only to the key of another listed problem.
+/// A longer chain of causes is a circle, which the alerts of programs can form.
+const MAX_CHAIN: usize = 8;
+
+/// Sets [`Judged::follows`], and only to the key of another listed problem. Each chain ends at a problem that is no note,
+/// since views count only the ends.
 pub(super) fn mark(facts: &Facts, problems: &mut [Judged]) {
-    let keys: BTreeSet<String> = problems.iter().map(|problem| problem.key.clone()).collect();
+    let counted = problems.iter().filter(|problem| problem.severity > Severity::Info);
+    let keys: BTreeSet<String> = counted.map(|problem| problem.key.clone()).collect();
+    let units = units_of_failing_services(problems);
     let unreached = unreached(facts, problems);
     let no_address = facts.asked().map(|asked| Kind::AddressLost.key(asked.as_str()));
-    for problem in problems {
+    for problem in &mut *problems {
         let is_about_others = matches!(problem.check, Check::Members | Check::Links | Check::Zones);
         let causes = [
             no_address.clone().filter(|_| is_about_others),
             problem.follows.take(),
             loss(problem, &unreached),
+            units.get(&problem.key).cloned(),
         ];
         let mut causes = causes.into_iter().flatten().chain(wider(facts, problem));
         problem.follows = causes.find(|cause| *cause != problem.key && keys.contains(cause));
     }
+    let following = problems
+        .iter()
+        .filter_map(|problem| Some((problem.key.clone(), problem.follows.clone()?)));
+    let causes: BTreeMap<String, String> = following.collect();
+    for problem in problems {
+        let mut chain = successors(causes.get(&problem.key), |key| causes.get(*key));
+        if chain.nth(MAX_CHAIN).is_some() {
+            problem.follows = None;
+        }
+    }
+}
+
+/// The keys that the units of failing services have if they fail, too, each with the key of its service. The unit is a part of
+/// the service's problem, which is more severe, and is one problem for all hosts.
+fn units_of_failing_services(problems: &[Judged]) -> BTreeMap<String, String> {
+    let mut units = BTreeMap::new();
+    for service in problems
+        .iter()
+        .filter(|problem| problem.kind == Kind::ServiceHealthFailure)
+    {
+        let name = service.subject.trim_end_matches(".service");
+        for node in &service.nodes {
+            units.insert(
+                Kind::UnitFailing.key(&format!("{node}:{name}.service")),
+                service.key.clone(),
+            );
+        }
+    }
+    units
 }
 
 /// The members that do not answer, each with the key of the problem that says why. Unlike the keeper, this counts a

@@ -72,7 +72,7 @@ fn missing_links(facts: &Facts, found: &mut Vec<Problem>) {
                     format!("no link from {peer} to {node} at {own_address}")
                 }
                 Some(_) => continue,
-                None => format!("no link between {node} and {peer} at {address}, which other nodes reach"),
+                None => format!("no link between {node} and {peer} at {address}, which other hosts reach"),
             };
             pairs.entry([node.min(peer), node.max(peer)]).or_default().insert(words);
         }

@@ -124,7 +124,7 @@ fn cut_off(facts: &Facts, own: &Snapshot) -> Option<Problem> {
         .alerts
         .iter()
         .any(|alert| alert.key == key && !alert.is_cleared());
-    let words = format!("{node} reaches no other node: it is cut off, unless they have all failed");
+    let words = format!("{node} reaches no other host: it is cut off, unless they have all failed");
     (!has_alert && own.other_zones.iter().all(|zone| zone.state != "up")).then(|| about(Kind::NodeCutOff, node, words))
 }
 

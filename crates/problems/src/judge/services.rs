@@ -88,5 +88,7 @@ fn on_hosts(kind: Kind, service: &Service, is_meant: impl Fn(&ServiceHost) -> bo
     let hosts = Vec::from_iter(service.hosts.iter().filter(|host| is_meant(host)));
     let names = shortened(hosts.iter().map(|host| &host.node), ", ");
     let words = format!("{} is {} on {names}", service.service, hosts.first()?.status);
-    Some(Problem::new(kind, &service.service, words).nodes(hosts.iter().map(|host| host.reporting_node.clone())))
+    let context = json!({"output": hosts.first()?.details.get("output")});
+    let problem = Problem::new(kind, &service.service, words).context(context);
+    Some(problem.nodes(hosts.iter().map(|host| host.reporting_node.clone())))
 }

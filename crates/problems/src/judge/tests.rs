@@ -191,6 +191,35 @@ fn an_acknowledged_loss_is_one_problem_with_its_consequences() {
 }
 
 #[test]
+fn a_failed_unit_is_part_of_its_failing_service_on_the_same_host() {
+    let mut facts = mesh();
+    alert(
+        &mut facts,
+        "service_health_failure:shop",
+        &json!({"context": {"status": "unhealthy"}}),
+    );
+    for (node, unit) in [("b", "shop.service"), ("c", "mail.service"), ("c", "shop.service")] {
+        let fields = json!({"severity": "warning", "node": node, "reporter": node, "context": {"unit": unit}});
+        alert(&mut facts, &format!("unit_failing:{node}:{unit}"), &fields);
+    }
+    assert_eq!(
+        found(&facts),
+        "service_health_failure:shop critical, unit_failing:b:shop.service warning, unit_failing:c:mail.service warning, \
+         unit_failing:c:shop.service warning < service_health_failure:shop"
+    );
+}
+
+#[test]
+fn a_problem_hides_neither_in_a_circle_nor_behind_a_note() {
+    let mut facts = mesh();
+    alert(&mut facts, "note", &json!({"severity": "info"}));
+    for (key, cause) in [("egg", "hen"), ("hen", "egg"), ("payout", "note")] {
+        alert(&mut facts, key, &json!({"context": {"paged_as": cause}}));
+    }
+    assert_eq!(found(&facts), "egg critical, hen critical, payout critical, note info");
+}
+
+#[test]
 fn the_alert_of_a_program_is_a_problem_until_it_is_cleared() {
     for (fields, problems) in [
         (json!({}), "payout critical"),

@@ -171,10 +171,11 @@ impl Top {
             } else {
                 "warning"
             };
-            let line = format!(
-                "{level}: {problem}. To do: {} [{}] ({})",
-                problem.remedy, problem.key, problem.severity
-            );
+            let to_do = problem
+                .own_remedy()
+                .map(|remedy| format!(" To do: {remedy}"))
+                .unwrap_or_default();
+            let line = format!("{level}: {problem}.{to_do} [{}] ({})", problem.key, problem.severity);
             print_stderr(output::printable(&line));
         }
         let width = output::columns();

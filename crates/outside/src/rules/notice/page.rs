@@ -270,7 +270,7 @@ mod tests {
         assert_eq!(
             told(Event::Trigger),
             "🔴 CRITICAL: Node db-1 is down\nSince 1970-01-01 00:00 UTC. Affected: db-1.\nDetails: services: db, web\n\
-             To do: start the node; if it is gone for good, run `bellwether forget db-1`\nTo acknowledge: bellwether ack 9f86"
+             To do: start the host, or its node; if it is gone for good, run `bellwether forget db-1`\nTo acknowledge: bellwether ack 9f86"
         );
         assert!(told(Event::Resolve).starts_with("🟢 OVER (was: Node db-1 is down)\nBegan 1970"));
     }

@@ -50,17 +50,14 @@ fn verdict(problem: &Judged) -> Verdict {
 /// One result for problems of a check, of which the first is the worst.
 fn together(problems: &[&Judged]) -> Option<Finding> {
     let (worst, mut seen) = (problems.first()?, BTreeSet::new());
-    let remedies = problems
-        .iter()
-        .take(MAX_NAMED)
-        .map(|problem| &problem.remedy)
-        .filter(|remedy| seen.insert(*remedy));
+    let remedies = problems.iter().filter_map(|problem| problem.own_remedy());
+    let remedies = Vec::from_iter(remedies.take(MAX_NAMED).filter(|remedy| seen.insert(*remedy)));
+    let advice = match &worst.follows {
+        Some(cause) if remedies.is_empty() => format!("nothing more: this ends with {cause}"),
+        _ => shortened(remedies, ". Also: "),
+    };
     let finding = Finding::new(worst.check.name(), verdict(worst), shortened(problems, "; "));
-    Some(
-        finding
-            .why(worst.kind.row().why)
-            .advice(shortened(remedies, ". Also: ")),
-    )
+    Some(finding.why(worst.kind.row().why).advice(advice))
 }
 
 /// A result for each problem of a stream, as each has its own remedy.
@@ -130,6 +127,27 @@ mod tests {
         ] {
             assert_eq!(checked(of, &[(kind, severity)])[0].verdict, verdict, "{of} {kind}");
         }
+    }
+
+    #[test]
+    fn what_follows_from_a_dead_host_keeps_its_verdict_and_adds_no_advice() {
+        let of = |kind, follows: Option<&str>| Judged {
+            follows: follows.map(str::to_owned),
+            ..Problem::new(kind, "db", "").into()
+        };
+        let (unknown, degraded) = (
+            of(Kind::ServiceUnknown, Some("node_failure:c")),
+            of(Kind::ServiceDegraded, None),
+        );
+        let alone = together(&[&unknown]).unwrap();
+        assert_eq!(alone.verdict, Verdict::Warning);
+        assert_eq!(alone.advice.unwrap(), "nothing more: this ends with node_failure:c");
+        assert_eq!(
+            together(&[&unknown, &degraded]).unwrap().advice.unwrap(),
+            degraded.remedy
+        );
+        let stream = of(Kind::StreamAway, Some("node_failure:c"));
+        assert_eq!(together(&[&stream]).unwrap().advice.unwrap(), stream.remedy);
     }
 
     #[test]

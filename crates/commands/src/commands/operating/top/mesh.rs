@@ -122,9 +122,10 @@ impl Mesh {
             .filter(|problem| problem.severity > Severity::Info)
     }
 
-    /// The problems, worst first. Missing answers count only after `has_waited` for them.
+    /// The problems that follow from no other, worst first. Missing answers count only after `has_waited` for them.
     pub(super) fn shown_problems(&self, has_waited: bool) -> Vec<Judged> {
         self.problems()
+            .filter(|problem| problem.follows.is_none())
             .filter(|problem| has_waited || !matches!(problem.kind, Kind::NodeSilent | Kind::NotChecked))
             .cloned()
             .collect()

@@ -41,8 +41,11 @@ fn without_figures(known: [&str; 3], version: &str, health: Health) -> Row {
     }
 }
 
+/// The problems of a node, without those that follow from another of them.
 pub(super) fn problems_of<'a>(mesh: &'a Mesh, node: &NodeId) -> Vec<&'a Judged> {
-    mesh.problems().filter(|problem| problem.nodes.contains(node)).collect()
+    let all = || mesh.problems().filter(|problem| problem.nodes.contains(node));
+    let is_cause = |problem: &&Judged| !all().any(|other| problem.follows.as_ref() == Some(&other.key));
+    all().filter(is_cause).collect()
 }
 
 fn absent(mesh: &Mesh, life: &ListedLife) -> Row {
