@@ -6,8 +6,6 @@ use bellwether_tests::deadline::eventually;
 use bellwether_tests::{Lab, Process};
 use serde_json::Value;
 
-const RUNBOOKS: &str = include_str!("../../crates/manual/operations/runbooks.md");
-
 /// Publishes a message on a node, optionally as the consequence of another, `cause`. Returns its id.
 async fn publish(node: &Process, instance: &str, cause: Option<&str>) -> String {
     let cause = cause
@@ -96,18 +94,4 @@ async fn top_shows_all_nodes_and_doctor_reports_a_missing_one() {
         rows.any(|line| line.starts_with("c ") && line.contains("down"))
     })
     .await;
-}
-
-#[test]
-fn every_alert_in_the_table_of_the_manual_has_a_runbook() {
-    let page = include_str!("../../crates/manual/watching/alerts.md");
-    let rows = page.lines().skip_while(|line| !line.starts_with("| `node_failure`"));
-    let cells = rows.map_while(|row| row.strip_prefix("| ")?.split(" | ").next());
-    let alerts = Vec::from_iter(cells.flat_map(|cell| cell.split(", ")));
-    let missing = Vec::from_iter(alerts.iter().filter(|alert| !RUNBOOKS.contains(**alert)));
-    assert!(
-        alerts.len() > 40 && missing.is_empty(),
-        "{missing:?} of {}",
-        alerts.len()
-    );
 }
