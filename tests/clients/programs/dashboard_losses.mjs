@@ -22,7 +22,10 @@ try {
     await call('POST', `${a}/v1/alerts/node_failure:${node}/acknowledge`, { by: 'ann' });
   }
   for (const node of ['d', 'e']) await shows('#findings', new RegExp(`${node} is down\\.\\s+since.*\\s+Acknowledged by ann`));
-  await shows('#findings', /d is down[^]*web is unknown on d[^]*e is down[^]*db is unknown on e[^]*Follows from node_failure:e/);
+  await shows('#findings', /d is down[^]*web is unknown on d[^]*e is down[^]*db is unknown on e/);
+  await shows('#verdict-words', /^2 problems$/);
+  for (const summary of await page.locator('#findings summary').all()) await summary.click();
+  assert.deepEqual((await text(page, '#findings')).match(/To do: \w+ \w+/g), ['To do: start d', 'To do: start e']);
   await shows('#hosts-up', /^3 of 5$/);
   assert.equal(await page.locator('#verdict').getAttribute('data-level'), 'bad');
   await screenshot(page, 'two-of-five-acknowledged');

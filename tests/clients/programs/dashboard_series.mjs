@@ -1,6 +1,6 @@
 // The series of programs on two hosts, with thresholds, on the page of metrics and in a story: dashboard_series.mjs A B
 import assert from 'node:assert/strict';
-import { expectText, open, order, screenshot, send, until } from './dashboard_page.mjs';
+import { expectText, open, order, screenshot, send, text, until } from './dashboard_page.mjs';
 
 const [a, b] = process.argv.slice(2);
 const NAME = '<b>jobs, waiting';
@@ -10,11 +10,18 @@ await until('b has series of its own', async () => (await (await fetch(`${a}/v1/
 await send('PUT', `${a}/v1/thresholds/mail?mesh=true`, { metric_name: NAME, labels: { queue: 'mail' }, kind: 'max', critical: 100, sustained: 1 });
 await send('PUT', `${a}/v1/thresholds/here`, { metric_name: NAME, kind: 'max', warning: 50 });
 for (const [node, queue, value] of [[a, 'print', 9], [a, 'print', 3], [b, 'mail', 170]]) await report(node, queue, value);
+for (const [name, component] of [['round_trip:z', 'avg'], ['dropped_slow', 'events'], ['queue_depth', 'mailer']]) {
+  await send('POST', `${a}/v1/messages/metrics/PerformanceMetric`, { metric_name: name, value: 1, unit: '', component });
+}
 await until('the values are known', async () => (await (await fetch(`${a}/v1/series?components=shop`)).json()).series.map(({ value }) => value).join() === '3,170');
 
 const { browser, page, watch } = await open(a, { at: 'metrics' });
 try {
   const shows = (selector, words) => expectText(page, selector, words);
+  await shows('#metrics-names', /Disks[^]*queue_depth/);
+  assert.doesNotMatch(await text(page, '#metrics-names'), /round_trip|dropped_/);
+  await page.getByLabel('include the bus’s own series').check();
+  await shows('#metrics-names', /dropped_slow[^]*round_trip:z/);
   await page.fill('#metrics-filter', 'JOBS');
   await page.locator('#metrics-names').getByRole('link', { name: NAME }).click();
   await shows('#metrics-table tbody tr', /^a\s+shop queue=print\s+3 jobs\s.*\s3 jobs\s+9 jobs\s+warning above 50 \(here\)$/);

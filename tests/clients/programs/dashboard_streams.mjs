@@ -1,6 +1,6 @@
 // The page of a node lists a stream with its copy, and a bucket, and shows when the other node is missing: dashboard_streams.mjs A B
 import assert from 'node:assert/strict';
-import { open, order, screenshot, text, until } from './dashboard_page.mjs';
+import { goTo, open, order, screenshot, text, until } from './dashboard_page.mjs';
 
 const [node, other] = process.argv.slice(2);
 const settings = { instance: 'events', patterns: ['orders:*', '<b>'], copies: 1 };
@@ -17,7 +17,9 @@ try {
   await until('the bucket is listed', async () => /^flags\s+key-value bucket\s+b\s/.test(await bucket.innerText()));
   await order('kill b');
   await shows('its copy is missing', /1 copy is missing or behind/);
-  const away = /The bucket flags cannot be used: its home b is away\.[^]*Follows from node_failure:b\. To do: a may be the one that is cut off[^]*Otherwise start b/;
+  await goTo(page, 'overview');
+  await page.locator('#findings li', { hasText: 'b is down.' }).locator('summary').click();
+  const away = /b is down[^]*The bucket flags cannot be used: its home b is away\.\s*To do: a may be the one that is cut off[^]*Otherwise start b/;
   await until('a finding names the bucket', async () => away.test(await text(page, '#findings')));
   await screenshot(page, 'streams-1440-light');
   watch.expectClean();

@@ -18,7 +18,7 @@ try {
   await until('its host is not shown as up', async () => !/\bup\s+b\b/.test(await text(page, '#hosts-table')) && /\bup\s+a\b|problems?\s+a\b/.test(await text(page, '#hosts-table')));
   const alert = page.locator('#alerts-list li').filter({ hasText: 'zone b is unreachable, seen from' });
   await until('zone a has raised the alert', async () => (await alert.count()) > 0);
-  assert.doesNotMatch((await page.locator('#findings li:not([data-follows])').allInnerTexts()).join(), /seen from/, 'the alert has the cause of the finding');
+  assert.doesNotMatch((await page.locator('#findings li > div > a').allInnerTexts()).join(), /seen from/, 'the alert has the cause of the finding');
   await screenshot(page, 'zone-b-is-unreachable');
   watch.expectClean();
 } finally {

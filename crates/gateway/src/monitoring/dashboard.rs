@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 56] = files![
+const FILES: [File; 57] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -76,6 +76,7 @@ const FILES: [File; 56] = files![
     "mesh.js": SCRIPT,
     "message.js": SCRIPT,
     "metrics.js": SCRIPT,
+    "moment.js": SCRIPT,
     "node.js": SCRIPT,
     "pages.js": SCRIPT,
     "past.js": SCRIPT,

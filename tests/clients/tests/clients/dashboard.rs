@@ -137,6 +137,15 @@ async fn the_dashboard_tells_the_story_of_a_dead_host_after_all_others_have_rest
 }
 
 #[tokio::test]
+async fn the_link_of_a_page_shows_the_cause_on_the_first_screen() {
+    let lab = Lab::default();
+    let nodes = lab.three_with(|node| node.with_integration()).await;
+    NodeController::new(lab, nodes)
+        .run_program("dashboard_moment.mjs", &[])
+        .await;
+}
+
+#[tokio::test]
 async fn the_dashboard_names_a_zone_that_is_unreachable() {
     let lab = Lab::default();
     let node = |name| lab.node(name).option("--zone", name).with_integration();

@@ -8,7 +8,7 @@
  */
 
 const HOUR_MS = 3_600_000;
-/** The story of an event goes on for this long after it, so that later logs do not push out those that led to it. */
+/** The story of an event goes on for this long after it, with the pages and what people have done. */
 const AFTER_EVENT_MS = 5 * 60_000;
 
 /** @returns {{target: string, selection: Selection}} `target` is the id of a page or of a section */

@@ -2,7 +2,7 @@
 // The list of alerts, with who was told of each.
 
 import { linkTo } from './address.js';
-import { createBadge, lookOf } from './badge.js';
+import { alertLook, createBadge } from './badge.js';
 import { Children, byId, inputById, make, setAttribute, setHidden, setText } from './dom.js';
 import { clock, count, duration, list, plural } from './format.js';
 import { getJson, messageOf } from './node.js';
@@ -13,7 +13,8 @@ import { getJson, messageOf } from './node.js';
  *   error_reason: string | null}} Notification
  * @typedef {{alert_id: string, key: string, title: string, severity: string, state: string, level: string, source: string,
  *   node: string, reporter?: string, raised_at: string, last_seen: string, count: number, context: Record<string, unknown>,
- *   nodes: {node: string, recovered: boolean}[], acknowledged_by: string | null, ack_note: string | null,
+ *   nodes: {node: string, title: string, recovered: boolean, context?: Record<string, unknown>}[],
+ *   acknowledged_by: string | null, ack_note: string | null,
  *   resolution: string | null, silenced?: Record<string, string>, notifications?: Notification[]}} Alert
  */
 
@@ -28,6 +29,7 @@ export class Alerts {
   known = [];
   /** @type {string | null} */
   #error = null;
+  #hasAsked = false;
   #rows;
   #invalidate;
 
@@ -48,10 +50,12 @@ export class Alerts {
     } catch (err) {
       this.#error = messageOf(err);
     }
+    this.#hasAsked = true;
     this.#invalidate();
   }
 
   show() {
+    if (!this.#hasAsked) return;
     const all = inputById('alerts-all').checked;
     const wanted = this.known.filter((alert) => all || alert.state !== 'cleared');
     this.#rows.show(wanted.slice(0, MAX_LISTED), (alert) => alert.alert_id);
@@ -100,7 +104,7 @@ function createAlert(actions) {
     update(alert) {
       setAttribute(element, 'data-alert', alert.state);
       setAttribute(element, 'data-key', alert.key);
-      badge.update(alert.severity, lookOf(alert.severity));
+      badge.update(...alertLook(alert.severity, alert.state === 'cleared'));
       setText(title, alert.title);
       setAttribute(title, 'href', linkTo('story', { host: alert.node, alert: alert.alert_id }));
       setText(state, alert.state === 'open' ? `open for ${duration(Date.now() - Date.parse(alert.raised_at))}` : alert.state);

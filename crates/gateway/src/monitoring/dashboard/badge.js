@@ -13,6 +13,12 @@ const LEVELS = { critical: ['■', 'critical'], error: ['◆', 'error'], warning
  */
 export const lookOf = (level) => (Object.hasOwn(LEVELS, level) ? LEVELS[level] : ['', level]);
 
+/**
+ * The state and the look for the badge of an alert. An alert that has ended loses its colour.
+ * @type {(severity: string, isOver: boolean) => [string, [string, string]]}
+ */
+export const alertLook = (severity, isOver) => (isOver ? ['over', ['✓', `was ${severity}`]] : [severity, lookOf(severity)]);
+
 export function createBadge() {
   const shape = make('i', { 'aria-hidden': 'true' });
   const word = make('span');

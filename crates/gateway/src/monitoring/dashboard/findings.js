@@ -8,8 +8,9 @@ import { count, list, plural } from './format.js';
  * @typedef {{kind: string, subject: string, key: string, severity: string, check: string, words: string, remedy: string,
  *   nodes: string[], since: string | null, alert_id: string | null, acknowledged_by: string | null, silenced: string | null,
  *   follows: string | null}} Problem
- * @typedef {{id: string, level: string, words: string, note: string, since: number | null, section: string, link: string, nodes: string[],
- *   follows: boolean, problems: Problem[]}} Finding
+ * @typedef {Problem[]} Cause a problem, and then all that follows from it
+ * @typedef {{id: string, level: string, words: string, note: string, since: number | null, link: string, nodes: string[],
+ *   causes: Cause[]}} Finding
  */
 
 /** More problems of one kind and level than this are one line. */
@@ -32,62 +33,78 @@ const OF_HOSTS = ['alerts', 'services', 'members', 'disks'];
 
 /**
  * The level of the most severe finding, without notes.
- * @param {Finding[]} all
+ * @param {{level: string}[]} all
  */
 export const worstOf = (all) => ['bad', 'warn'].find((level) => all.some((finding) => finding.level === level));
 
-/** @param {Problem} problem */
-const levelOf = ({ severity }) => LEVELS[severity] ?? 'bad';
+/** @param {Problem[]} problems */
+export const levelOf = (problems) => worstOf(problems.map(({ severity }) => ({ level: LEVELS[severity] ?? 'bad' }))) ?? 'note';
 
 /**
- * The lines, in the order of the problems, but each consequence below its cause.
- * @param {Problem[]} problems
+ * A line for each cause, in the order of the problems. What follows from a cause is a part of its line.
+ * @param {Problem[]} all
  * @param {Map<string, number>} deadLetters by work group, the dead letters that the user of this browser has not settled
  * @returns {Finding[]}
  */
-export function findings(problems, deadLetters) {
-  /** @type {Map<string, Problem[]>} */
-  const alike = new Map();
-  for (const problem of problems) {
+export function findings(all, deadLetters) {
+  const problems = all.flatMap((problem) => {
     const left = problem.kind === 'dead_letters' ? deadLetters.get(problem.subject) : undefined;
-    if (left === 0) continue;
-    const words = left === undefined ? problem.words : `${plural(left, 'message')} of the work group ${problem.subject} could not be finished`;
-    const id = `${problem.kind} ${levelOf(problem)} ${problem.follows === null}`;
-    if (!alike.has(id)) alike.set(id, []);
-    alike.get(id)?.push({ ...problem, words });
+    if (left === undefined) return [problem];
+    return left === 0 ? [] : [{ ...problem, words: `${plural(left, 'message')} of the work group ${problem.subject} could not be finished` }];
+  });
+  const byKey = new Map(problems.map((problem) => [problem.key, problem]));
+  /** @type {Map<Problem, Cause>} */
+  const causes = new Map();
+  for (const problem of problems) {
+    const chain = new Set([problem]);
+    // The loop also visits what it adds, but nothing twice.
+    for (const known of chain) chain.add(byKey.get(known.follows ?? '') ?? known);
+    const first = [...chain][chain.size - 1];
+    if (!causes.has(first)) causes.set(first, [first]);
+    if (problem !== first) causes.get(first)?.push(problem);
   }
-  const lines = [...alike].flatMap(([id, these]) => (these.length > MAX_SINGLE ? [line(id, these)] : these.map((one) => line(`${one.kind} ${one.key}`, [one]))));
-  const places = new Map(lines.flatMap((of, at) => (of.follows ? [] : of.problems.map(({ key }) => [key, at]))));
-  const placed = lines.map((of, at) => ({ of, at: places.get(of.problems[0].follows ?? '') ?? at }));
-  return placed.sort((one, other) => one.at - other.at).map(({ of }) => of);
+  /** @type {Map<string, Cause[]>} */
+  const alike = new Map();
+  for (const cause of causes.values()) {
+    const id = `${cause[0].kind} ${levelOf(cause)}`;
+    if (!alike.has(id)) alike.set(id, []);
+    alike.get(id)?.push(cause);
+  }
+  return [...alike].flatMap(([id, these]) => (these.length > MAX_SINGLE ? [line(id, these)] : these.map((one) => line(`${one[0].kind} ${one[0].key}`, [one]))));
 }
 
 /**
  * @param {string} id
- * @param {Problem[]} problems
+ * @param {Cause[]} causes
  * @returns {Finding}
  */
-function line(id, problems) {
+function line(id, causes) {
+  const problems = causes.map(([problem]) => problem);
   const [first, ...others] = problems;
-  /** @param {'acknowledged_by' | 'follows' | 'silenced'} field */
+  /** @param {'acknowledged_by' | 'silenced'} field */
   const all = (field) => problems.every((problem) => problem[field]) && list([...new Set(problems.map((problem) => problem[field] ?? ''))]);
-  const [people, causes, silenced] = [all('acknowledged_by'), all('follows'), all('silenced')];
+  const [people, silenced] = [all('acknowledged_by'), all('silenced')];
   const times = problems.flatMap(({ since }) => (since === null ? [] : [Date.parse(since)]));
   const more = others.length > 0 ? ` Likewise ${count(others.length)} more: ${list(others.map(({ subject }) => subject))}.` : '';
-  const section = SECTIONS[first.check] ?? first.check;
-  const [host] = others.length === 0 && OF_HOSTS.includes(first.check) ? first.nodes : [];
   return {
     id,
-    level: levelOf(first),
+    level: levelOf(causes[0]),
     words: `${sentence(first.words)}${more}`,
-    note: `${silenced ? `The alert is ${silenced}. ` : ''}${people ? `Acknowledged by ${people}. ` : ''}${causes ? `Follows from ${causes}. ` : ''}To do: ${sentence(first.remedy)}`,
+    note: `${silenced ? `The alert is ${silenced}. ` : ''}${people ? `Acknowledged by ${people}. ` : ''}To do: ${sentence(first.remedy)}`,
     since: times.length > 0 ? Math.min(...times) : null,
-    section,
-    link: host ? linkTo('story', { host, alert: first.alert_id }) : `#${section}`,
-    nodes: problems.flatMap(({ nodes }) => nodes),
-    follows: first.follows !== null,
-    problems,
+    link: others.length === 0 ? linkOf(first) : `#${sectionOf(first)}`,
+    nodes: causes.flat().flatMap(({ nodes }) => nodes),
+    causes,
   };
+}
+
+/** @param {Problem} problem */
+export const sectionOf = ({ check }) => SECTIONS[check] ?? check;
+
+/** @param {Problem} problem */
+export function linkOf(problem) {
+  const [host] = OF_HOSTS.includes(problem.check) ? problem.nodes : [];
+  return host ? linkTo('story', { host, alert: problem.alert_id }) : `#${sectionOf(problem)}`;
 }
 
 /**

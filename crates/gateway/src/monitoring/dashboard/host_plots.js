@@ -6,15 +6,15 @@ import { byId, make, setHidden, setText } from './dom.js';
 import { amount, count } from './format.js';
 import { messageOf } from './node.js';
 import { Plot } from './plot.js';
-import { CPU, MEMORY, getTrends, labelOf, namesOf, plotOf, titleOf } from './trends.js';
+import { CPU, MEMORY, getTrends, isOfBus, labelOf, namesOf, plotOf, titleOf } from './trends.js';
 
 /**
  * @import {Trends} from './trends.js'
- * @typedef {import('./address.js').Period & {host: string, marks: import('./plot.js').Mark[], first: unknown[]}} Wanted
- *   `first` has the names of the series that alerts of the host are about
+ * @typedef {import('./address.js').Period & {host: string, marks: import('./plot.js').Mark[], first: unknown[], hasMoment: boolean}} Wanted
+ *   `first` has the names of the series that alerts of the host are about, that of the chosen alert first
  */
 
-/** With the plot of the load, these fill one row, so that the timeline begins on the first screen. */
+/** With the plot of the load, these fill one row. Beside the lines before a moment, there is room for one more. */
 const FIRST_PLOTS = 2;
 /** The plots that each click adds. */
 const MORE_PLOTS = 24;
@@ -67,11 +67,12 @@ export class HostPlots {
     if (wanted === null || trends === null) return;
     // The plot of the load has CPU and memory already.
     /** @param {string} name */
-    const rank = (name) => (wanted.first.includes(name) ? -1 : Number(name === CPU || name === MEMORY));
-    const names = namesOf(trends.series).sort((a, b) => rank(a) - rank(b));
-    byId('story-series').replaceChildren(...names.slice(0, this.#shown).map((name) => createFigure(trends, name, wanted)));
-    setHidden(byId('story-plots-more'), names.length <= this.#shown);
-    setText(byId('story-plots-more'), `More plots (${count(names.length - this.#shown)})`);
+    const rank = (name) => (wanted.first.includes(name) ? wanted.first.indexOf(name) - wanted.first.length : Number(name === CPU || name === MEMORY));
+    const names = namesOf(trends.series.filter((series) => !isOfBus(series) || wanted.first.includes(series.name))).sort((a, b) => rank(a) - rank(b));
+    const shown = this.#shown + Number(wanted.hasMoment);
+    byId('story-series').replaceChildren(...names.slice(0, shown).map((name) => createFigure(trends, name, wanted)));
+    setHidden(byId('story-plots-more'), names.length <= shown);
+    setText(byId('story-plots-more'), `More plots (${count(names.length - shown)})`);
     setText(byId('story-plots-note'), trends.notes.join(' '));
   }
 }
@@ -81,7 +82,7 @@ export class HostPlots {
  * @param {string} name
  * @param {Wanted} wanted
  */
-function createFigure(trends, name, { since, until, marks }) {
+function createFigure(trends, name, { since, until, marks, first }) {
   const { curves, limits, unit } = plotOf(trends, name);
   const plot = new Plot();
   plot.draw({ since, until, marks, curves: curves.slice(0, MAX_CURVES), limits, unit });
@@ -90,5 +91,5 @@ function createFigure(trends, name, { since, until, marks }) {
     make('span', {}, make('i', { class: 'swatch', 'data-series': colour }), `${labelOf(series)} `, make('b', {}, `up to ${amount(highest, series.unit)}`))
   ));
   const more = curves.length > MAX_NAMED ? `and ${count(curves.length - MAX_NAMED)} more` : null;
-  return make('figure', { 'data-name': name }, make('h3', {}, title), plot.element, make('figcaption', { class: 'legend' }, ...legend, more));
+  return make('figure', { 'data-name': name, 'data-first': name === first[0] }, make('h3', {}, title), plot.element, make('figcaption', { class: 'legend' }, ...legend, more));
 }

@@ -4,7 +4,7 @@
 import { linkTo } from './address.js';
 import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, inputById, make, selectById, setAttribute, setHidden, setText, tableRow } from './dom.js';
-import { worstOf } from './findings.js';
+import { levelOf, worstOf } from './findings.js';
 import { compareNames, count, plural, tagsText } from './format.js';
 import { getJson, messageOf } from './node.js';
 
@@ -20,6 +20,8 @@ const USED = ['CPU', 'Memory', 'Fullest disk'];
 /** Further hosts are shown on demand. */
 const MAX_LISTED = 12;
 const RANKS = ['bad', 'warn', undefined];
+/** From this use on, a disk is full, also if it has no alert. */
+const FULL_PERCENT = 95;
 
 export class Hosts {
   /** @type {Map<string, Figures>} */
@@ -98,18 +100,21 @@ function createHost({ name }) {
     update({ state, problems, tags, mount, used }) {
       const level = worstOf(problems);
       // A finding may stand for the problems of many hosts.
-      const own = problems.flatMap((finding) => finding.problems).filter(({ nodes }) => nodes.includes(name));
+      const own = problems.flatMap((finding) => finding.causes).map((cause) => cause.filter(({ nodes }) => nodes.includes(name))).filter(([first]) => first);
+      const subjects = ['cpu', 'memory', `disk:${mount}`].map((resource) => `${name}:${resource}`);
       if (state !== 'alive') badge.update(level ? 'down' : 'unknown', [level ? '✕' : '–', state]);
       else if (level) badge.update(level === 'bad' ? 'error' : 'warning', [level === 'bad' ? '◆' : '▲', plural(own.length, 'problem')]);
       else badge.update('up', ['●', 'up']);
       setAttribute(element, 'data-level', level ?? 'good');
-      setAttribute(stateCell, 'title', own.map(({ words }) => words).join('\n'));
+      setAttribute(stateCell, 'title', own.map(([{ words }]) => words).join('\n'));
       setText(tagsNote, tags);
       setText(mountNote, mount);
       used.forEach((percent, index) => {
         const { words, bar } = gauges[index];
         setText(words, percent === null ? '–' : `${Math.round(percent)} %`);
         setHidden(bar, percent === null);
+        const isFull = index === 2 && (percent ?? 0) >= FULL_PERCENT;
+        setAttribute(bar, 'data-level', isFull ? 'bad' : levelOf(own.flat().filter(({ kind, subject }) => kind.startsWith('resource_') && subject === subjects[index])));
         bar.style.setProperty('--used', `${percent ?? 0}%`);
       });
     },

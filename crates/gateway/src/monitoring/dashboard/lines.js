@@ -13,8 +13,10 @@ import { EMPTY_PERIOD } from './selection_form.js';
  * @param {import('./address.js').Selection} selection
  */
 export function showLines(page, past, selection) {
-  const { lines, cutAt, period: { since, until } } = past;
-  bodyOf(`${page}-table`).replaceChildren(...lines.map((line) => createLine(page, line, selection.alert)));
+  const { cutAt, period: { since, until } } = past;
+  // A moment is loaded in many parts. Drawing all lines after each part would delay the few above them.
+  const lines = past.isLoading && selection.at ? [] : past.lines;
+  bodyOf(`${page}-table`).replaceChildren(...lines.map((line) => createLine(page, line, selection)));
   setHidden(byId(`${page}-table`), lines.length === 0);
   const words = past.isLoading ? 'Loading…' : `${plural(lines.length, 'line')} up to ${clock(until)}, newest first.`;
   setText(byId(`${page}-note`), since < until ? words : EMPTY_PERIOD);
@@ -22,21 +24,24 @@ export function showLines(page, past, selection) {
   setAttribute(byId(`${page}-link`), 'href', linkTo(page, { ...selection, since, until }));
   setHidden(byId(`${page}-earlier`), cutAt === null);
   // The cut may lie among the messages of one millisecond, so that millisecond is read again, but only once.
-  setAttribute(byId(`${page}-earlier`), 'href', cutAt && linkTo(page, { ...selection, since, until: Math.min(cutAt + 1, until - 1) }));
+  setAttribute(byId(`${page}-earlier`), 'href', cutAt && linkTo(page, { ...selection, at: null, since, until: Math.min(cutAt + 1, until - 1) }));
 }
 
 /**
  * @param {'story' | 'logs'} page
  * @param {import('./timeline.js').Line} line
- * @param {string | undefined} chosen the id of an alert
+ * @param {import('./address.js').Selection} selection
  */
-function createLine(page, { at, kind, host, node, level, source, words, alert }, chosen) {
+export function createLine(page, { id, at, kind, host, node, level, source, words, alert }, selection) {
   const { element, cells } = tableRow(['Time', page === 'story' ? 'Kind' : 'Host', 'Level', 'Source', 'Text']);
   const badge = createBadge();
   badge.update(level === 'good' ? 'healthy' : level, lookOf(level));
-  const about = page === 'story' ? kind : make('a', { href: linkTo('story', { host: node, ...periodAround(at) }) }, host);
+  const href = page === 'logs' && linkTo('story', { host: node, at, line: id, ...periodAround(at) });
+  const about = href ? make('a', { href }, host) : kind;
+  // A click that ends a selection of text, or that hits the link, does nothing more.
+  if (href) element.onclick = ({ target }) => target !== about && getSelection()?.isCollapsed && location.assign(href);
   [exactClock(at), about, badge.element, source, words].forEach((content, index) => cells[index].append(content));
   setAttribute(element, 'data-kind', kind);
-  setAttribute(element, 'aria-selected', alert !== undefined && alert === chosen && 'true');
+  setAttribute(element, 'aria-selected', (id === selection.line || (alert !== undefined && alert === selection.alert)) && 'true');
   return element;
 }

@@ -19,11 +19,10 @@ byId('story-load').before(plot.element);
 /**
  * @param {Sample[]} samples oldest first
  * @param {import('./plot.js').Mark[]} marks
- * @param {number} since
- * @param {number} until
+ * @param {import('./past.js').Past} past
  * @returns {number} the time at which the plot ends
  */
-export function drawLoad(samples, marks, since, until) {
+export function drawLoad(samples, marks, { period: { since, until }, isLoading }) {
   const last = samples.at(-1);
   const end = last ? Math.min(until, since + (last.at + 1 - since) / (1 - MAX_EMPTY)) : until;
   const pauses = samples.slice(1).map(({ at }, index) => at - samples[index].at).sort((a, b) => a - b);
@@ -37,6 +36,6 @@ export function drawLoad(samples, marks, since, until) {
     return { name, colour: field, points };
   };
   plot.draw({ since, until: end, curves: [curve('cpu', 'CPU'), curve('memory', 'memory')], unit: 'percent', marks });
-  setText(byId('story-reported'), last ? `last report at ${clock(last.at)}` : 'no report in this period');
+  setText(byId('story-reported'), last ? `last report at ${clock(last.at)}` : isLoading ? 'loading…' : 'no report in this period');
   return end;
 }

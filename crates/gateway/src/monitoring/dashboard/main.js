@@ -8,6 +8,7 @@ import { Alerts } from './alerts.js';
 import { DeadLetters } from './dead_letters.js';
 import { make, selectById } from './dom.js';
 import { Endpoints } from './endpoints.js';
+import { sectionOf } from './findings.js';
 import { Folds } from './folds.js';
 import { Gaps } from './gaps.js';
 import { Groups } from './groups.js';
@@ -167,7 +168,7 @@ function meshPage() {
  * @param {boolean} isBusy
  */
 function fold(id, isBusy) {
-  folds.show(id, isBusy || verdict.problems.some(({ section }) => section === id));
+  folds.show(id, isBusy || verdict.problems.some(({ causes }) => causes.flat().some((problem) => sectionOf(problem) === id)));
 }
 
 function follow() {

@@ -7,7 +7,7 @@ import { amount, count, duration, plural } from './format.js';
 import { messageOf } from './node.js';
 import { Plot } from './plot.js';
 import { EMPTY_PERIOD, SelectionForm } from './selection_form.js';
-import { CPU, getSeries, getTrends, labelOf, namesOf, plotOf, titleOf } from './trends.js';
+import { CPU, getSeries, getTrends, isOfBus, labelOf, namesOf, plotOf, titleOf } from './trends.js';
 
 /** @typedef {import('./address.js').Selection & {name: string}} Selection */
 
@@ -22,8 +22,8 @@ export class Metrics {
   /** @type {Selection | null} */
   #selection = null;
   #dueAt = Infinity;
-  /** @type {string[]} */
-  #names = [];
+  /** @type {import('./trends.js').Series[]} */
+  #series = [];
   #namesNote = '';
   #form = new SelectionForm('metrics');
   #plot = new Plot();
@@ -32,6 +32,7 @@ export class Metrics {
   constructor() {
     byId('metrics-plot').append(this.#plot.element);
     byId('metrics-filter').addEventListener('input', () => this.#showNames());
+    byId('metrics-all').addEventListener('change', () => this.#selection && this.open(this.#selection));
   }
 
   /** @param {import('./address.js').Selection} given */
@@ -73,7 +74,9 @@ export class Metrics {
    * @param {import('./address.js').Period} period
    */
   #draw(trends, selection, period) {
-    const { curves: all, limits, unit } = plotOf(trends, selection.name);
+    // A name that only the bus has is a request for its series.
+    const series = trends.series.every(isOfBus) ? trends.series : listed(trends.series);
+    const { curves: all, limits, unit } = plotOf({ ...trends, series }, selection.name);
     const curves = all.slice(0, MAX_CURVES);
     const hosts = new Set(all.map(({ series }) => series.host));
     const words = `${count(all.length)} series on ${plural(hosts.size, 'host')}${unit ? `, in ${unit}` : ''}. A line is the mean of ${plural((trends.step_s ?? 0) / 60, 'minute')}; its band spans all values.`;
@@ -87,7 +90,7 @@ export class Metrics {
   async #loadNames() {
     try {
       const { series, truncated } = await getSeries({});
-      [this.#names, this.#namesNote] = [namesOf(series), truncated ? 'There are more names than the node can list.' : ''];
+      [this.#series, this.#namesNote] = [series, truncated ? 'There are more names than the node can list.' : ''];
     } catch (err) {
       this.#namesNote = `Cannot load the names: ${messageOf(err)}`;
     }
@@ -96,11 +99,14 @@ export class Metrics {
 
   #showNames() {
     const filter = inputById('metrics-filter').value.trim().toLowerCase();
-    const names = this.#names.filter((name) => `${name} ${titleOf(name)}`.toLowerCase().includes(filter));
+    const names = namesOf(listed(this.#series)).filter((name) => `${name} ${titleOf(name)}`.toLowerCase().includes(filter));
     this.#links.show(names.slice(0, MAX_NAMES).map((name) => ({ name, selection: this.#selection })), ({ name }) => name);
     setText(byId('metrics-names-note'), names.length > MAX_NAMES ? `and ${count(names.length - MAX_NAMES)} more` : this.#namesNote);
   }
 }
+
+/** @param {import('./trends.js').Series[]} series */
+const listed = (series) => series.filter((one) => inputById('metrics-all').checked || !isOfBus(one));
 
 /**
  * Shows words in place of the plot.

@@ -10,13 +10,16 @@ import { alertReader, hasText, healthReader, lifeReader, logReader } from './tim
 /**
  * @typedef {import('./timeline.js').Line} Line
  * @typedef {import('./timeline.js').Reader} Reader
- * @typedef {{name: string, patterns: string[], filters: import('./address.js').Query, last: number, read: Reader}} Part
+ * @typedef {{name: string, patterns: string[], filters: import('./address.js').Query, last: number, read: Reader,
+ *   until?: number, isExtract?: boolean}} Part an extract adds lines to another part, so nothing is missing where it is cut
  */
 
 /** The newest lines of each part that are shown. */
 const MAX_LINES = 500;
 /** The newest messages that are read for a part of which few become lines. A week has 20,160 reports of the load. */
 const MAX_MESSAGES = 25_000;
+/** Lines about a failure may be logged this long after its alert, and a traceback this long after its first line. */
+const LATE_MS = 5000;
 /** The node may search for long without a match. */
 const SILENCE_MS = 60_000;
 /** Stands for the nodes in a sentence on what is missing, so that many nodes share one sentence. */
@@ -29,12 +32,36 @@ const NAMES = '{names}';
 export const logsPart = (filters) => ({ name: 'logs', patterns: ['logging/*'], filters: { ...filters, records: 'true', own_time: 'true' }, last: MAX_LINES, read: logReader() });
 
 /**
+ * Reads the alerts of all hosts, since other nodes announce the loss of a host, send its pages and take acknowledgements.
+ * @type {(read: Reader) => Part}
+ */
+export const alertsPart = (read) => ({ name: 'alerts', patterns: ['alerts/*'], filters: {}, last: MAX_MESSAGES, read });
+
+/**
+ * The logs up to a moment. Errors, and the lines of the failing service, are asked for separately, so that no flood hides them.
+ * @param {string} host
+ * @param {import('./moment.js').Moment} moment
+ * @returns {Part[]}
+ */
+function partsBefore(host, { at, service }) {
+  /** @type {(filters: import('./address.js').Query) => Part} */
+  const extract = (filters) => {
+    const part = logsPart({ host, ...filters });
+    const read = (/** @type {import('./timeline.js').Message} */ message) => part.read(message).map((line) => Object.assign(line, { isOfService: 'service' in filters }));
+    return { ...part, read, until: at + LATE_MS, isExtract: true };
+  };
+  const ofService = service ? [{ service, severity: 'error' }, { service }] : [];
+  return [...[...ofService, { severity: 'error' }, { severity: 'warning' }].map(extract), { ...logsPart({ host }), until: at + 1 }];
+}
+
+/**
  * @param {{host: string, text?: string, severity?: string}} selection
+ * @param {import('./moment.js').Moment | null} moment
  * @param {Map<string, string>} titles the known alerts of the host, by id
  * @param {import('./load_plot.js').Sample[]} samples gets the reports of the load
  * @returns {Part[]}
  */
-export function storyParts({ host, text = '', severity }, titles, samples) {
+export function storyParts({ host, text = '', severity }, moment, titles, samples) {
   /** @type {Reader} */
   const sample = ({ event, payload, timestamp }) => {
     if (event === 'node_health_updated' && payload?.node === host) samples.push({ at: Date.parse(timestamp), cpu: payload.cpu_usage, memory: payload.memory_usage });
@@ -44,9 +71,8 @@ export function storyParts({ host, text = '', severity }, titles, samples) {
   const searched = (read) => (message) => read(message).filter((line) => hasText(line, text));
   const last = MAX_MESSAGES;
   return [
-    logsPart({ host, text, severity }),
-    // Other nodes announce the loss of a host, send its pages and take acknowledgements.
-    { name: 'alerts', patterns: ['alerts/*'], filters: {}, last, read: searched(alertReader(host, titles)) },
+    ...(moment ? partsBefore(host, moment) : [logsPart({ host, text, severity })]),
+    alertsPart(searched(alertReader(host, titles))),
     { name: 'stops', patterns: ['lifecycle/node_lifecycle', 'lifecycle/process_lifecycle'], filters: { origin: host }, last, read: searched(lifeReader(host)) },
     { name: 'load', patterns: ['health/cluster:health'], filters: { host }, last, read: sample },
     { name: 'health', patterns: ['health/*'], filters: { host }, last, read: searched(healthReader(host)) },
@@ -81,7 +107,8 @@ export class Past {
       if (this.#isClosed) return;
       const lines = (await this.#replay(part)).reverse();
       if (lines.length > MAX_LINES) this.#cut(part, lines[MAX_LINES - 1].at);
-      this.lines = [...this.lines, ...lines.slice(0, MAX_LINES)].sort((a, b) => b.at - a.at);
+      const known = new Set(this.lines.map(({ id, kind }) => kind === 'log' && id));
+      this.lines = [...this.lines, ...lines.slice(0, MAX_LINES).filter(({ id }) => !known.has(id))].sort((a, b) => b.at - a.at);
       this.isLoading = part !== parts.at(-1);
       onPart();
     }
@@ -102,7 +129,7 @@ export class Past {
    * @returns {Promise<Line[]>} oldest first
    */
   #replay(part) {
-    const { since, until } = this.period;
+    const [{ since }, until] = [this.period, Math.min(part.until ?? Infinity, this.period.until)];
     const query = queryOf({ from: `time:${new Date(since).toISOString()}`, until, last: String(part.last), format: 'sse', pattern: part.patterns, ...part.filters });
     /** @type {Line[]} */
     const lines = [];
@@ -110,7 +137,7 @@ export class Past {
     return new Promise((resolve) => {
       const end = () => {
         this.#stream?.close();
-        if (seen >= part.last) this.#cut(part, oldest);
+        if (seen >= part.last && !part.isExtract) this.#cut(part, oldest);
         resolve(lines);
       };
       this.#stream = new EventStream(`v1/subscribe?${query}`, {

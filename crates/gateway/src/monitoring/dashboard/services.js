@@ -42,6 +42,7 @@ export class Services {
   #unreachedZones = [];
   #isJoining = false;
   #isLoading = false;
+  #hasAsked = false;
   /** @type {Children<Service & {isOpen: boolean}>} */
   #rows = new Children(bodyOf('services-table'), ({ service }) => createService(() => this.#open(service)));
   #hostRows = new Children(bodyOf('service-hosts-table'), createHost);
@@ -62,7 +63,7 @@ export class Services {
     } catch (err) {
       this.#error = messageOf(err);
     }
-    this.#isLoading = false;
+    [this.#isLoading, this.#hasAsked] = [false, true];
     this.#invalidate();
   }
 
@@ -89,6 +90,7 @@ export class Services {
   }
 
   show() {
+    if (!this.#hasAsked) return;
     const opened = this.#opened;
     this.#rows.show(this.known.map((service) => ({ ...service, isOpen: service.service === opened?.name })), ({ service }) => service);
     this.#hostRows.show(opened?.hosts ?? [], (host) => `${host.reporting_node} ${host.node}`);
@@ -102,10 +104,10 @@ export class Services {
     if (failing > 0 || isComplete) counts.push(`${failing === 0 ? 'none' : count(failing)} failing`);
     if (unknown > 0) counts.push(`${count(unknown)} of unknown health on some host`);
     let words = `${counts.join(', ')}. Select one to see its hosts.`;
-    if (this.known.length === 0) words = isComplete ? 'No service reports its health, and no node has checks.' : 'No service is known.';
+    if (this.known.length === 0) words = isComplete ? 'No service reports its health, and no host has checks.' : 'No service is known.';
     if (this.#missing.length > 0) words += ` No answer from ${list(this.#missing)}.`;
     if (this.#unreachedZones.length > 0) words += ` Zones that this node does not reach were not asked: ${list(this.#unreachedZones)}.`;
-    if (this.#isJoining) words += ' This node has not joined its mesh yet, and may not know all hosts.';
+    if (this.#isJoining) words += ' This host has not joined its mesh yet, and may not know all hosts.';
     setText(byId('services-note'), this.#error === null ? words : `Cannot load services: ${this.#error}`);
   }
 }

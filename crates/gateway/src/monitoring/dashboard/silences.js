@@ -20,6 +20,7 @@ export class Silences {
   #known = [];
   /** @type {string | null} */
   #error = null;
+  #hasAsked = false;
   #rows = new Children(bodyOf('silences-table'), () => createSilence((id) => this.#end(id)));
   #invalidate;
   #onChange;
@@ -53,11 +54,13 @@ export class Silences {
     } catch (err) {
       this.#error = messageOf(err);
     }
+    this.#hasAsked = true;
     this.#invalidate();
   }
 
   /** Returns whether any are listed. */
   show() {
+    if (!this.#hasAsked) return false;
     const { length } = this.#known;
     this.#rows.show(this.#known, ({ id }) => id);
     setHidden(byId('silences-table'), length === 0);

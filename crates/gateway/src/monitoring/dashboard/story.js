@@ -1,17 +1,19 @@
 // @ts-check
-// The page of a host: its state and alerts, plots of its series, and one timeline.
+// The page of a host: its state and alerts, what led to a moment, plots of its series, and one timeline.
 
 import { linkTo, periodAround, periodOf } from './address.js';
-import { createBadge, lookOf } from './badge.js';
-import { Children, byId, make, setAttribute, setText } from './dom.js';
+import { alertLook, createBadge } from './badge.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText } from './dom.js';
 import { clock, duration, list, plural } from './format.js';
 import { HostPlots } from './host_plots.js';
-import { showLines } from './lines.js';
+import { createLine, showLines } from './lines.js';
 import { drawLoad } from './load_plot.js';
+import { contextOf, linesBefore, momentOf } from './moment.js';
 import { getJson } from './node.js';
-import { Past, storyParts } from './past.js';
+import { Past, alertsPart, storyParts } from './past.js';
 import { SelectionForm } from './selection_form.js';
-import { toldWords } from './timeline.js';
+import { alertReader, toldWords } from './timeline.js';
+import { LOG_ERRORS } from './trends.js';
 
 /**
  * @import {Actions} from './actions.js'
@@ -31,6 +33,7 @@ export class Story {
   #plots = new HostPlots();
   #hostNames = new Children(byId('story-hosts'), (/** @type {string} */ value) => ({ element: make('option', { value }), update() {} }));
   #alertRows;
+  #otherAlertRows;
   #mesh;
   #alerts;
 
@@ -39,6 +42,7 @@ export class Story {
     this.#mesh = mesh;
     this.#alerts = alerts;
     this.#alertRows = new Children(byId('story-alerts'), () => createAlert(actions));
+    this.#otherAlertRows = new Children(byId('story-other-alerts'), () => createAlert(actions));
     byId('story-silence').addEventListener('click', () => this.#selection && silences.ask({ hosts: [this.#selection.host] }));
   }
 
@@ -58,7 +62,7 @@ export class Story {
     draw();
     await this.#alerts.load();
     if (given.since) {
-      await past.load(storyParts(selection, new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
+      await past.load(storyParts(selection, this.#momentOf(selection), new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
     } else {
       const link = linkTo('story', { ...selection, ...(await this.#defaultsOf(selection)) });
       // The page is closed only a moment after the address has changed.
@@ -82,9 +86,18 @@ export class Story {
     const isChosen = (/** @type {Alert} */ alert) => alert.alert_id === chosen;
     const alerts = this.#alerts.known.filter((alert) => (isAbout(alert, host) && alert.state !== 'cleared') || isChosen(alert));
     const shown = alerts.filter((alert, index) => index < MAX_ALERTS || isChosen(alert));
-    this.#alertRows.show(shown.map((alert) => ({ ...alert, host })), (alert) => alert.alert_id);
+    // At a moment, other alerts must not push its cause off the first screen.
+    const isOnTop = (/** @type {Alert} */ alert) => !this.#selection?.at || isChosen(alert);
+    const rows = shown.map((alert) => ({ ...alert, host }));
+    this.#alertRows.show(rows.filter(isOnTop), (alert) => alert.alert_id);
+    this.#otherAlertRows.show(rows.filter((alert) => !isOnTop(alert)), (alert) => alert.alert_id);
     setText(byId('story-more'), alerts.length > shown.length ? `and ${plural(alerts.length - shown.length, 'more alert')}` : '');
     this.#hostNames.show([...this.#mesh.lives.keys()], (name) => name);
+  }
+
+  /** @param {Selection} selection */
+  #momentOf(selection) {
+    return momentOf(selection, this.#alerts.known.find(({ alert_id: id }) => id === selection.alert));
   }
 
   /** @param {string} host */
@@ -93,23 +106,25 @@ export class Story {
   }
 
   /**
-   * The period for an address without one: from an hour before the alert or the loss of the host, or a week if it is no member.
+   * The moment and the period for an address without one: from an hour before the alert or the loss of the host, or a week if it is no member.
    * @param {Selection} selection
    */
   async #defaultsOf(selection) {
     const { host, alert: id } = selection;
     const alert = this.#alerts.known.find((known) => known.alert_id === id || known.key === id);
     if (alert) {
-      const { since, until } = periodAround(Date.parse(alert.raised_at));
-      // Further hosts have got the alert at some later time.
-      return { alert: alert.alert_id, since, until: host === alert.node ? until : null };
+      const at = await raisedAt(alert, host);
+      return { alert: alert.alert_id, at, ...periodAround(at) };
     }
     /** @type {import('./lives.js').Life[]} */
     const lives = await getJson('v1/lives').catch(() => []);
     const life = lives.find(({ node }) => node === host);
     // An alert that the node no longer knows may be days old.
     if (!life || id) return { since: '168h' };
-    return { since: life.since && life.state !== 'alive' ? periodAround(Math.min(periodOf(selection).until, Date.parse(life.since))).since : '1h' };
+    if (!life.since || life.state === 'alive') return { since: '1h' };
+    const at = Math.min(periodOf(selection).until, Date.parse(life.since));
+    const loss = this.#alertsOf(host).find(({ key, state }) => key === `node_failure:${host}` && state !== 'cleared');
+    return { alert: loss?.alert_id, at, since: periodAround(at).since };
   }
 
   /**
@@ -120,10 +135,43 @@ export class Story {
   #draw(past, samples, selection) {
     const [{ host }, { since }] = [selection, past.period];
     const marks = past.lines.filter(({ kind, level }) => kind !== 'log' && ['error', 'critical'].includes(level));
-    const until = drawLoad(samples, marks, since, past.period.until);
+    const until = drawLoad(samples, marks, past);
     showLines('story', past, selection);
-    if (!past.isLoading) this.#plots.load({ host, since, until, marks, first: this.#alertsOf(host).map(({ context }) => context.metric_name) });
+    const moment = this.#momentOf(selection);
+    showMoment(moment, past, selection);
+    const ofAlerts = this.#alertsOf(host).map(({ context }) => context.metric_name);
+    if (!past.isLoading) this.#plots.load({ host, since, until, marks, first: [moment?.series, ...ofAlerts], hasMoment: moment !== null });
   }
+}
+
+/**
+ * When a host has got an alert. If several hosts have the alert, only their messages tell that.
+ * @param {Alert} alert
+ * @param {string} host
+ */
+async function raisedAt({ node: first, nodes, raised_at: raised, last_seen: seen }, host) {
+  const own = nodes.find(({ node }) => node === host);
+  if (!own || nodes.length === 1) return Date.parse(raised);
+  const past = new Past({ since: Date.parse(raised) - 1000, until: Date.parse(seen) + 1 });
+  await past.load([alertsPart(alertReader(host, new Map()))], () => {});
+  return past.lines.find(({ words }) => words === own.title)?.at ?? Date.parse(host === first ? raised : seen);
+}
+
+/**
+ * @param {import('./moment.js').Moment | null} moment
+ * @param {Past} past
+ * @param {Selection} selection
+ */
+function showMoment(moment, past, selection) {
+  for (const id of ['story-moment', 'story-later']) setHidden(byId(id), moment === null);
+  // The cause of a full disk is in its plot, and that of logged errors is in their lines.
+  setAttribute(byId('story-plots'), 'data-plot-leads', Boolean(moment?.series) && moment?.series !== LOG_ERRORS);
+  if (moment === null) return;
+  const lines = linesBefore(past.lines, moment);
+  setText(byId('story-moment-title'), `Logged up to ${clock(moment.at)}`);
+  bodyOf('story-before').replaceChildren(...lines.map((line) => createLine('story', line, selection)));
+  setText(byId('story-moment-note'), lines.length > 0 ? '' : past.isLoading ? 'Loading…' : `No error or warning was found. ${past.missing().join(' ')}`);
+  setAttribute(byId('story-later'), 'href', linkTo('story', { ...selection, at: null }));
 }
 
 /** @type {(alert: Alert, host: string) => boolean} */
@@ -136,8 +184,9 @@ const isAbout = ({ node, nodes }, host) => node === host || nodes.some((affected
 function createAlert(actions) {
   const buttons = actions.createButtons();
   const [badge, title, facts] = [createBadge(), make('strong'), make('span', { class: 'muted' })];
+  const output = make('code');
   return {
-    element: make('li', {}, badge.element, title, facts, buttons.element),
+    element: make('li', {}, badge.element, title, output, facts, buttons.element),
     /** @param {Alert & {host: string}} alert */
     update(alert) {
       const { host, notifications = [], context } = alert;
@@ -147,9 +196,10 @@ function createAlert(actions) {
       const told = list(latest.map((page) => `${toldWords(page)} at ${clock(page.timestamp)}`)) || untold;
       const isOver = alert.state === 'cleared' || alert.nodes?.some(({ node, recovered }) => node === host && recovered);
       const taken = alert.acknowledged_by ? `acknowledged by ${alert.acknowledged_by}` : 'not acknowledged';
-      badge.update(alert.severity, lookOf(alert.severity));
+      badge.update(...alertLook(alert.severity, isOver));
+      setText(output, contextOf(alert, host).output ?? '');
       buttons.update([alert]);
-      setText(title, alert.title);
+      setText(title, alert.nodes.find(({ node }) => node === host && host !== alert.node)?.title ?? alert.title);
       setText(facts, `raised at ${clock(alert.raised_at)}; ${told}; ${isOver ? 'over' : taken}${Object.hasOwn(alert.silenced ?? {}, host) ? '; silenced' : ''}`);
     },
   };

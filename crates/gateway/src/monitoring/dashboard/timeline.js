@@ -4,12 +4,12 @@
 /**
  * @typedef {{id: string, event: string, timestamp: string, originating_node: string, reporting_node: string, payload: any,
  *   record?: {text: string, level: string | null, program: string | null, time?: string, matched?: string, continues?: boolean}}} Message
- * @typedef {{at: number, kind: string, host: string, node: string, level: string, source: string, words: string, alert?: string}} Line
- *   `host` is its origin, and `node` has published it
+ * @typedef {{id: string, at: number, kind: string, host: string, node: string, level: string, source: string, words: string, alert?: string,
+ *   isOfService?: boolean}} Line `host` is its origin, and `node` has published it
  * @typedef {(message: Message) => Line[]} Reader takes the messages of one replay, oldest first
  */
 
-/** Longer texts are cut; `bellwether logs` prints them whole. */
+/** Longer texts lose their middle, since a traceback may name its cause at either end. `bellwether logs` prints them whole. */
 const MAX_CHARACTERS = 2000;
 /** A later line of an error gets a row of its own: its first line may not have matched the search. */
 const JOINS_WITHIN_MS = 2000;
@@ -29,7 +29,7 @@ const NOTICES = new Map([['trigger', 'the alert'], ['update', 'a change'], ['ack
  */
 function textOf(value) {
   const text = typeof value === 'string' ? value : JSON.stringify(value ?? undefined) ?? '';
-  return text.length > MAX_CHARACTERS ? `${text.slice(0, MAX_CHARACTERS)}…` : text;
+  return text.length > MAX_CHARACTERS ? `${text.slice(0, MAX_CHARACTERS / 2)}…${text.slice(-MAX_CHARACTERS / 2)}` : text;
 }
 
 /** @param {unknown} detail */
@@ -41,8 +41,8 @@ const after = (detail) => (detail ? `: ${textOf(detail)}` : '');
  * @param {{level: unknown, source: unknown, words: unknown, alert?: string}} about
  * @returns {Line}
  */
-const line = ({ timestamp, record, originating_node: host, reporting_node: node }, kind, { level, source, words, alert }) => (
-  { at: Date.parse(record?.time ?? timestamp), kind, host, node, level: textOf(level), source: textOf(source), words: textOf(words), alert }
+const line = ({ id, timestamp, record, originating_node: host, reporting_node: node }, kind, { level, source, words, alert }) => (
+  { id, at: Date.parse(record?.time ?? timestamp), kind, host, node, level: textOf(level), source: textOf(source), words: textOf(words), alert }
 );
 
 /**

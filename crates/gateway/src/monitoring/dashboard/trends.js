@@ -21,19 +21,21 @@ import { getJson, messageOf } from './node.js';
 
 export const CPU = 'bellwether.cpu_percent';
 export const MEMORY = 'bellwether.memory_percent';
+export const DISKS = 'bellwether.disk_percent';
+export const LOG_ERRORS = 'bellwether.log_errors';
 
 /** The series that each node keeps about its host, in the order in which they are shown. */
 const TITLES = new Map([
   [CPU, 'CPU'],
   [MEMORY, 'Memory'],
-  ['bellwether.log_errors', 'Logged errors'],
-  ['bellwether.disk_percent', 'Disks'],
+  [LOG_ERRORS, 'Logged errors'],
+  [DISKS, 'Disks'],
   ['bellwether.check_duration', 'Duration of checks'],
   ['bellwether.network_received', 'Network, received'],
   ['bellwether.network_sent', 'Network, sent'],
 ]);
-/** The names of the series that nodes publish about their links and instances. */
-const OF_MESH = new RegExp(`^(round_trip:|(${ALL.join('|')})_(published|delivered|received|forwarded)$)`);
+/** The names of the series that count the messages of an instance. */
+const THROUGHPUT = new RegExp(`^(${ALL.join('|')})_(published|delivered|received|forwarded)$`);
 /** The style sheet has this many colours. Further curves are grey. */
 const COLOURS = 6;
 /** The most steps of a curve. The band around it still shows each peak. */
@@ -43,14 +45,21 @@ const MAX_POINTS = 340;
 export const titleOf = (name) => TITLES.get(name) ?? name;
 
 /**
- * The names of some series: those about the host first, then those of programs, and last those about the mesh.
+ * Whether a node has published a series about its links or instances. `bellwether metrics` has the same rule.
+ * @param {Series} series
+ */
+export function isOfBus({ name, component, labels }) {
+  const isOfInstance = ALL.includes(component) && /^(queue_depth$|queue_depth\.|dropped_)/.test(name);
+  return Object.keys(labels).length === 0 && (name.startsWith('round_trip:') || (component === '' && THROUGHPUT.test(name)) || isOfInstance);
+}
+
+/**
+ * The names of some series, those about the host first.
  * @param {Series[]} series
  */
 export function namesOf(series) {
   const names = new Set(series.map(({ name }) => name));
-  /** @param {string} name */
-  const rank = (name) => Number(OF_MESH.test(name));
-  const others = [...names].filter((name) => !TITLES.has(name)).sort((a, b) => rank(a) - rank(b) || compareNames(a, b));
+  const others = [...names].filter((name) => !TITLES.has(name)).sort(compareNames);
   return [...[...TITLES.keys()].filter((name) => names.has(name)), ...others];
 }
 

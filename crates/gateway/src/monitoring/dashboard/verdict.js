@@ -2,7 +2,7 @@
 // What is wrong: the problems at the top of the overview, and their number in the header and the title of every page.
 
 import { Children, byId, make, setAttribute, setHidden, setText } from './dom.js';
-import { findings, worstOf } from './findings.js';
+import { findings, linkOf, sentence, worstOf } from './findings.js';
 import { clock, count, duration, plural } from './format.js';
 import { messageOf, request } from './node.js';
 
@@ -73,9 +73,9 @@ export class Verdict {
     this.problems = all.filter(({ level }) => level !== 'note');
     this.#firstSeen = new Map(all.map(({ id }) => [id, this.#firstSeen.get(id) ?? Date.now()]));
     const byAlertId = new Map(alerts.map((alert) => [alert.alert_id, alert]));
-    const rows = all.map((finding) => ({ finding, since: this.#sinceWords(finding), alerts: finding.problems.flatMap(({ alert_id: id }) => byAlertId.get(id ?? '') ?? []) }));
+    const rows = all.map((finding) => ({ finding, since: this.#sinceWords(finding), alerts: finding.causes.flat().flatMap(({ alert_id: id }) => byAlertId.get(id ?? '') ?? []) }));
     this.#rows.show(rows, ({ finding }) => finding.id);
-    const wrong = this.problems.reduce((sum, finding) => sum + (finding.problems.length || 1), 0);
+    const wrong = this.problems.reduce((sum, finding) => sum + (finding.causes.length || 1), 0);
     setText(byId('verdict-words'), wrong > 0 ? plural(wrong, 'problem') : judgement ? 'All is well' : 'Waiting for data…');
     setAttribute(byId('verdict'), 'data-level', worstOf(all) ?? (judgement ? 'good' : 'none'));
     setText(byId('hosts-up'), judgement ? `${count(judgement.members.up)} of ${count(judgement.members.all)}` : '–');
@@ -93,7 +93,7 @@ export class Verdict {
    * @returns {Finding[]}
    */
   #ofPage({ state, since, words }, viewer) {
-    const finding = { id: state, level: 'bad', since, note: '', section: 'overview', link: '#overview', nodes: [], follows: false, problems: [] };
+    const finding = { id: state, level: 'bad', since, note: '', link: '#overview', nodes: [], causes: [] };
     if (state === 'refused') return [{ ...finding, words: `${viewer} refused the request: ${words}` }];
     if (state === 'lost') return [{ ...finding, words: words || `This page has lost its connection to ${viewer} and is reconnecting. Its data is out of date.` }];
     return this.#error === null ? [] : [{ ...finding, level: 'warn', since: null, words: `Cannot load the problems of the mesh: ${this.#error}` }];
@@ -121,14 +121,15 @@ function showConnection({ state, since }, viewer) {
 function createFinding(actions) {
   const [shape, link, buttons] = [make('i', { 'aria-hidden': 'true' }), make('a'), actions.createButtons()];
   const [time, note] = [make('small', { class: 'muted since' }), make('small', { class: 'muted remedy' })];
-  const element = make('li', {}, shape, make('div', {}, link, ' ', time, ' ', note), buttons.element);
+  const [summary, parts] = [make('summary'), make('div')];
+  const [details, partRows] = [make('details', { class: 'muted' }, summary, parts), new Children(parts, createPart)];
+  const element = make('li', {}, shape, make('div', {}, link, ' ', time, ' ', note, details), buttons.element);
   let remedy = '';
   return {
     element,
     /** @param {Row} row */
     update({ finding, since, alerts }) {
       setAttribute(element, 'data-level', finding.level);
-      setAttribute(element, 'data-follows', finding.follows && 'true');
       setText(shape, SYMBOLS[finding.level]);
       setText(link, finding.words);
       setAttribute(link, 'href', finding.link);
@@ -136,8 +137,21 @@ function createFinding(actions) {
       if (remedy !== finding.note) note.replaceChildren(...withCommands(finding.note));
       remedy = finding.note;
       buttons.update(alerts);
+      const following = finding.causes.flatMap((cause) => cause.slice(1));
+      setHidden(details, following.length === 0);
+      setText(summary, `Part of this problem: ${following[0]?.words}${following.length > 1 ? ` (and ${count(following.length - 1)} more)` : ''}`);
+      partRows.show(following, (problem) => `${problem.key} ${problem.words} ${problem.remedy} ${problem.alert_id}`);
     },
   };
+}
+
+/**
+ * What follows from a cause. As in `doctor`, only a stream keeps its advice: it needs steps of its own if its home does not return.
+ * @param {Problem} problem
+ */
+function createPart(problem) {
+  const advice = problem.check === 'streams' ? withCommands(`To do: ${sentence(problem.remedy)}`) : [];
+  return { element: make('p', {}, make('a', { href: linkOf(problem) }, sentence(problem.words)), ...advice), update() {} };
 }
 
 /**
