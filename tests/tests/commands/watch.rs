@@ -59,10 +59,14 @@ async fn the_page_for_operators_leads_to_a_watched_fleet() {
         };
         for host in hosts {
             for example in block.examples() {
-                let printed = fleet.enter(host, &example).await;
                 if example.command.ends_with("--link") {
-                    link = printed;
+                    let printed = fleet.run(host, &example.command).await;
+                    printed.expect(0, &[]);
+                    assert!(printed.stderr.contains("\nhttps://web2.test:"), "{}", printed.stderr);
+                    link = printed.stdout;
                     fleet.visit(&link).await.expect(0, &[]);
+                } else {
+                    fleet.enter(host, &example).await;
                 }
             }
         }
@@ -107,17 +111,18 @@ impl Fleet {
         }
     }
 
-    /// Gives each host the file, with its own `team_url`.
+    /// Gives each host the file, and the first two hosts their own `team_url`.
     fn configure(&self, file: &str) {
         let mesh = |number| format!("{}:{}", self.lab.host(number), self.mesh_port);
         for (number, host) in (1..).zip(HOSTS) {
             let folder = self.lab.folder().join(host).display().to_string();
             let team = match host {
                 // No page links to an address on loopback. With a name, the node listens on all addresses.
-                "web3" => format!("web3.test:{}", port::free_on(&[Ipv4Addr::UNSPECIFIED.into()])),
+                "web2" => format!("web2.test:{}", port::free_on(&[Ipv4Addr::UNSPECIFIED.into()])),
                 _ => format!("{}:{}", self.lab.host(number), self.team_port),
             };
             let file = file
+                .replace("team_url =", if host == "web3" { "# team_url =" } else { "team_url =" })
                 .replace("10.0.0.1:7400", &mesh(1))
                 .replace("10.0.0.2:7400", &mesh(2))
                 .replace("10.0.0.1:7443", &team)
@@ -130,20 +135,17 @@ impl Fleet {
         }
     }
 
-    /// Types a command, and returns its output. A command with a quotation is repeated until it prints that.
-    async fn enter(&mut self, host: &str, example: &Example) -> String {
+    /// Types a command. A command with a quotation is repeated until it prints that.
+    async fn enter(&mut self, host: &str, example: &Example) {
         if example.command == "sudo systemctl restart bellwether" {
             let node = self.lab.node(host).without_secret().without_listen().with_integration();
             let file = self.lab.folder().join(host).join("node.toml");
             self.nodes.push(node.config(&file).start().await);
-            return String::new();
+        } else if quotation(example).is_empty() {
+            self.run(host, &example.command).await.expect(0, &[]);
+        } else {
+            self.until(host, &example.command, quotation(example)).await;
         }
-        if !quotation(example).is_empty() {
-            return self.until(host, &example.command, quotation(example)).await;
-        }
-        let finished = self.run(host, &example.command).await;
-        finished.expect(0, &[]);
-        finished.stdout
     }
 
     async fn until(&self, host: &str, command: &str, expected: &str) -> String {
