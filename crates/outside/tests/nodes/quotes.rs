@@ -97,8 +97,9 @@ async fn the_newest_error_goes_only_to_the_endpoints_that_ask_for_it() {
     let kept = json!([alert, endpoints.notifications(&alert.alert_id), endpoints.list().await]).to_string();
     assert!(kept.contains("status 500") && !kept.contains("pool"), "{kept}");
 
+    sleep(Duration::from_mins(11)).await;
     log(&node, "shop:error", "disk is full");
-    sleep(Duration::from_mins(15)).await;
+    sleep(Duration::from_mins(2)).await;
     let chat = texts(&network, "chat", "/text").concat();
     assert!(chat.contains(": disk is full\n"), "the repeated page: {chat}");
 }
