@@ -91,8 +91,8 @@ impl Brief {
     }
 }
 
-/// The parts of a line about an alert: what has happened, in this colour, the host of a new alert, and the alert's id.
-/// `None` for other messages.
+/// The parts of a line about an alert: what has happened, in this colour, the host of a new alert unless its title
+/// names it, and the alert's id. `None` for other messages.
 fn alert_parts(message: &Message<'_>, colour: Colour) -> Option<Vec<(Option<Colour>, Cow<'static, str>)>> {
     let payload: Value = serde_json::from_str(message.payload?.get()).ok()?;
     let text = |names: &[&str]| names.iter().find_map(|name| payload[name].as_str());
@@ -119,7 +119,9 @@ fn alert_parts(message: &Message<'_>, colour: Colour) -> Option<Vec<(Option<Colo
         },
         _ => return None,
     };
-    let host = alert.map(|alert| (node_colour(&alert.affected_node), alert.affected_node));
+    let host = alert.map(|alert| alert.affected_node);
+    let host = host.filter(|host| said.split([' ', ',', ':']).all(|word| word != host));
+    let host = host.map(|host| (node_colour(&host), host));
     let id = text(&["alert_id", "original_alert_id"]).map(|id| (Colour::Dim, id.to_owned()));
     let parts = [(colour, said)].into_iter().chain(host).chain(id);
     Some(parts.map(|(colour, part)| (Some(colour), part.into())).collect())
@@ -263,6 +265,7 @@ mod tests {
                 "duty: trigger sent|7",
             ),
             ("system_alert", r#""title":"disk full","node":"db""#, "disk full|db|7"),
+            ("system_alert", r#""title":"db is down","node":"db""#, "db is down|7"),
             ("message", r#""order":1"#, ""),
         ] {
             let json = message("alerts", event, &format!(r#"{{"alert_id":"7",{fields}}}"#));
