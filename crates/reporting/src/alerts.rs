@@ -137,6 +137,15 @@ impl AlertsState {
         book.ongoing_from(&prefix).filter_map(read).collect()
     }
 
+    /// Whether an alert about missing links names the node.
+    pub(crate) fn lacks_links(&self, node: &NodeId) -> bool {
+        let names = |alert: Ongoing<'_>| {
+            let mut nodes = alert.context.get("nodes")?.as_array()?.iter();
+            nodes.any(|named| named == node.as_str()).then_some(())
+        };
+        !self.of_type(Kind::LinkMissing.name(), names).is_empty()
+    }
+
     /// The alerts of a kind that are not over on some host that `is_meant`.
     pub(crate) fn failing_on(&self, kind: Kind, is_meant: impl Fn(&str) -> bool) -> Vec<AlertView> {
         self.book.lock().failing_on(kind, is_meant)

@@ -58,7 +58,7 @@ impl SharedRecords for State {
         self.digest().0
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn on_part(&self, part: &mut Part, from: &Source) {
         // Before that, the node does not follow alerts, and could never clear them.
         if self.context.integration.was_enabled() {
             self.alerts.state.learn(part.take(ALERTS));
@@ -67,6 +67,14 @@ impl SharedRecords for State {
         self.logs.state.published_filters.learn(part.take(LOG_FILTERS));
         for subsystem in part.take(SUBSYSTEMS) {
             self.subsystems.state.send_if_modified(|book| book.learn(subsystem));
+        }
+        // An equal digest lets this node keep quiet, because all other nodes have received that digest, too. But if its sender
+        // lacks links, the nodes that it does not reach learn of its alerts only from this node.
+        if matches!(part.statement, Some(Statement::Digest | Statement::Everything))
+            && self.alerts.state.lacks_links(&from.node)
+            && part.digest == self.digest().0
+        {
+            part.statement = None;
         }
     }
 
