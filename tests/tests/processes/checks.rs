@@ -421,6 +421,8 @@ async fn a_failed_job_logs_its_last_errors_and_its_alert_has_only_the_exit_code(
     let alerts = a.run("alerts --format json").await.stdout;
     assert!(alerts.contains("exit code 3") && !alerts.contains("space"), "{alerts}");
     run("kill -9 $$").await.expect(137, &[]);
+    let services = a.run("services backup --format json").await.stdout;
+    assert!(services.contains("exit_code") && services.contains("137"), "{services}");
     let logs = a.run("logs -u backup --format json").await.stdout;
     let [first, second] = Vec::from_iter(logs.lines())[..] else {
         panic!("{logs}")

@@ -126,7 +126,16 @@ fn problem(kind: Kind, service: &str, entries: &[Entry]) -> Problem {
 
 /// The exit code of a job whose last run has failed. A number gives none of its details away.
 fn exit_code(entry: &Entry) -> Option<i64> {
-    let code = entry.details.get("exit_code")?.as_i64();
+    let code = match entry.details.get("exit_code") {
+        Some(code) => code.as_i64(),
+        None => entry
+            .details
+            .get("output")?
+            .as_str()?
+            .strip_prefix("exit code ")?
+            .parse()
+            .ok(),
+    };
     code.filter(|_| entry.status == ServiceStatus::Unhealthy)
 }
 

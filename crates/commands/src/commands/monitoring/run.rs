@@ -81,7 +81,7 @@ impl Run {
             };
             let status = if code == 0 { "healthy" } else { "unhealthy" };
             let mut details = json!({"output": output, "duration_ms": began.elapsed().as_millis()});
-            if code != 0 {
+            if !output.starts_with("exit code ") {
                 details["exit_code"] = code.into();
             }
             // Without a record of its own, the page of this run would quote an earlier run.
