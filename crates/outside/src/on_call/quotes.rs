@@ -23,7 +23,9 @@ use crate::rules::quote::{Evidence, Logged};
 use crate::sending::Sending;
 
 /// A page goes out without a quote if its lines are not found within this time.
-const FOUND_WITHIN: Duration = Duration::from_secs(2);
+const FOUND_WITHIN: Duration = Duration::from_millis(1750);
+/// The least time for a page that may have become due during the wait for other pages. In all, it waits up to two seconds.
+const AT_LEAST: Duration = Duration::from_millis(250);
 /// Searches of one endpoint that run at once. Further searches wait, and that counts towards [`FOUND_WITHIN`].
 const SEARCHES_AT_ONCE: usize = 8;
 /// The last errors that a search takes. The journal has a record for each line of a traceback.
@@ -37,6 +39,8 @@ pub(super) struct Quotes {
     of_incidents: BTreeMap<String, (Level, watch::Receiver<Option<Vec<String>>>)>,
     searches: JoinSet<()>,
     permits: Arc<Semaphore>,
+    /// How long the last request has waited for its quotes. No new page was noticed in that time.
+    waited: Duration,
 }
 
 impl Default for Quotes {
@@ -45,6 +49,7 @@ impl Default for Quotes {
             of_incidents: BTreeMap::new(),
             searches: JoinSet::new(),
             permits: Arc::new(Semaphore::new(SEARCHES_AT_ONCE)),
+            waited: Duration::ZERO,
         }
     }
 }
@@ -63,12 +68,13 @@ impl Quotes {
         for notice in due {
             self.ask(sending, notice);
         }
+        self.waited = Duration::ZERO;
     }
 
     /// Copies notices, and adds their quotes. `None` if this node has to stop sending during the wait.
     pub(super) async fn added_to(&mut self, sending: &Sending, notices: &[Notice]) -> Option<Vec<Notice>> {
         let asked = Vec::from_iter(notices.iter().map(|notice| self.ask(sending, notice)));
-        let mut notices = notices.to_vec();
+        let (mut notices, began) = (notices.to_vec(), Instant::now());
         for (notice, found) in notices.iter_mut().zip(asked) {
             let mut lines = None;
             if let Some(mut found) = found {
@@ -80,6 +86,7 @@ impl Quotes {
             }
             notice.incident.set_quote(&lines.unwrap_or_default());
         }
+        self.waited = began.elapsed();
         Some(notices)
     }
 
@@ -96,7 +103,7 @@ impl Quotes {
         }
         let evidence = Evidence::of(incident)?;
         let (result, found) = watch::channel(None);
-        let deadline = Instant::now() + FOUND_WITHIN;
+        let deadline = Instant::now() + FOUND_WITHIN.saturating_sub(self.waited).max(AT_LEAST);
         let finding = find(sending.node.clone(), evidence, self.permits.clone(), deadline);
         self.searches
             .spawn(async move { drop(result.send_replace(Some(finding.await))) });
