@@ -128,7 +128,7 @@ try {
     return (await metrics(urls.b))['messages_dropped_total{instance="metrics",reason="slow_subscriber"}'] > 0;
   });
   await until('the dropped messages are among the findings', async () => /messages? of metrics dropped on b for subscribers that read too slowly/.test(await text(page, '#findings')));
-  assert.match(await text(page, '#findings li:has(summary:visible)'), /buffer of metrics on b[^]*Part of this problem: .*dropped on b/);
+  assert.match(await text(page, '#findings li:has(details:not([hidden]))'), /buffer of metrics on b[^]*Part of this problem: .*dropped on b/);
   await goTo(page, 'messages');
   await page.selectOption('#scope', 'b');
   await until('the table shows the reason and the worst subscriber', async () => {

@@ -39,7 +39,7 @@ export function createLine(page, { id, at, kind, host, node, level, source, word
   const href = page === 'logs' && linkTo('story', { host: node, at, line: id, ...periodAround(at) });
   const about = href ? make('a', { href }, host) : kind;
   // A click that ends a selection of text, or that hits the link, does nothing more.
-  if (href) element.onclick = ({ target }) => target !== about && getSelection()?.isCollapsed && location.assign(href);
+  if (href) element.addEventListener('click', ({ target }) => target !== about && getSelection()?.isCollapsed && location.assign(href));
   [exactClock(at), about, badge.element, source, words].forEach((content, index) => cells[index].append(content));
   setAttribute(element, 'data-kind', kind);
   setAttribute(element, 'aria-selected', (id === selection.line || (alert !== undefined && alert === selection.alert)) && 'true');
