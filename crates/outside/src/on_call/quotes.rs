@@ -33,10 +33,13 @@ const ERROR_RECORDS: u32 = 256;
 /// The last records of any level that a search takes, for the last words of a program.
 const LAST_RECORDS: u32 = 16;
 
+/// The lines of a quote; `None` while the search runs.
+type Found = watch::Receiver<Option<Vec<String>>>;
+
 /// The quotes of one endpoint. Dropping it ends the searches.
 pub(super) struct Quotes {
     /// By the id of each incident that is due or known: the escalation level of its page, and the lines once they are found.
-    of_incidents: BTreeMap<String, (Level, watch::Receiver<Option<Vec<String>>>)>,
+    of_incidents: BTreeMap<String, (Level, Found)>,
     searches: JoinSet<()>,
     permits: Arc<Semaphore>,
     /// How long the last request has waited for its quotes. No new page was noticed in that time.
@@ -91,7 +94,7 @@ impl Quotes {
     }
 
     /// The result of the search for a notice, which begins now unless it has begun. `None` if the notice quotes nothing.
-    fn ask(&mut self, sending: &Sending, notice: &Notice) -> Option<watch::Receiver<Option<Vec<String>>>> {
+    fn ask(&mut self, sending: &Sending, notice: &Notice) -> Option<Found> {
         let Notice { event, incident } = notice;
         let has_quote = notice.is_page() || (is_repeated(sending) && *event != Event::Resolve);
         if !sending.routed.quotes_logs || !has_quote {
