@@ -206,7 +206,9 @@ impl Gateway {
         stop: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ServeError>> {
         Box::pin(async move {
-            let is_on_loopback = self.local_addr().is_some_and(|addr| addr.ip().is_loopback());
+            let is_on_loopback = self
+                .local_addr()
+                .is_some_and(|addr| addr.ip().to_canonical().is_loopback());
             let team_idle = match self.team.as_ref().is_some_and(TeamListener::is_on_loopback) {
                 true => PROXY_IDLE_CONNECTIONS,
                 false => TEAM_IDLE_CONNECTIONS,

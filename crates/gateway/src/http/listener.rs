@@ -103,7 +103,9 @@ impl BoundListener {
 impl TeamListener {
     /// Whether only programs on this host reach it, such as a proxy.
     pub(crate) fn is_on_loopback(&self) -> bool {
-        self.listener.local_addr().is_ok_and(|addr| addr.ip().is_loopback())
+        self.listener
+            .local_addr()
+            .is_ok_and(|addr| addr.ip().to_canonical().is_loopback())
     }
 
     /// Registers the listener with the runtime.
