@@ -13,6 +13,7 @@ use bellwether_problems::words::shortened;
 use super::finding::{Finding, Verdict};
 
 const ADDRESS: &str = "address";
+const ANSWERS: &str = "answers";
 /// Maximum number of addresses that are probed.
 const MAX_PROBED: usize = 8;
 
@@ -99,10 +100,7 @@ pub(super) fn unanswered(
 ) -> Vec<(SocketAddr, String)> {
     let mut sought = Vec::new();
     // A node that has found its mesh does not need its seeds, which may be retired.
-    if !members
-        .iter()
-        .any(|member| member.liveness() == Liveness::Alive && member.outbound)
-    {
+    if !has_mesh(members) {
         let is_silent = |seed: &&Seed| matches!(seed.reason.as_deref(), Some("no_answer" | "no_socket"));
         let addresses = seeds.iter().filter(is_silent).flat_map(|seed| &seed.addresses);
         sought.extend(addresses.map(|&address| (address, format!("the seed {address}"))));
@@ -137,10 +135,24 @@ pub(super) async fn check_paths(
     evaluate(&paths, has_zone)
 }
 
+/// A node that has found its mesh needs no seed. A member that does not answer it is a problem of other checks, which have the advice.
+pub(super) fn defer_to_members(probed: &mut [Finding], members: &[Member]) {
+    let answers = probed.iter_mut().find(|finding| finding.check == ANSWERS);
+    if let Some(answers) = answers.filter(|_| has_mesh(members)) {
+        answers.advice = Some("nothing more than the checks `members` and `links` say".to_owned());
+    }
+}
+
+fn has_mesh(members: &[Member]) -> bool {
+    members
+        .iter()
+        .any(|member| member.liveness() == Liveness::Alive && member.outbound)
+}
+
 /// The result if the node runs on another host, from which the paths may differ.
 pub(super) fn not_probed(sought: &[(SocketAddr, String)]) -> Option<Finding> {
     let names = shortened(sought.iter().map(|(_, name)| name.as_str()), ", ");
-    let finding = Finding::new("answers", Verdict::Warning, format!("no answer from {names}"))
+    let finding = Finding::new(ANSWERS, Verdict::Warning, format!("no answer from {names}"))
         .why("the cause can be found only from the host of the node")
         .advice("run `bellwether doctor` there");
     (!sought.is_empty()).then_some(finding)
@@ -173,7 +185,7 @@ fn evaluate(paths: &[(String, PathState)], has_zone: bool) -> Vec<Finding> {
         " If UDP cannot pass, start the seeds with --carry"
     };
     let mut findings = vec![
-        Finding::new("answers", Verdict::Warning, silent)
+        Finding::new(ANSWERS, Verdict::Warning, silent)
             .why("no node runs at these addresses, or their hosts are off or cannot be reached")
             .advice("start a node there, or name any running member with --seed or in `seeds`"),
         Finding::new("firewall", Verdict::Warning, filtered)
@@ -204,6 +216,18 @@ mod tests {
             [false, true].map(|has_zone| found(has_zone).contains("--carry")),
             [true, false]
         );
+    }
+
+    #[test]
+    fn a_node_in_a_mesh_is_not_advised_to_find_a_seed() {
+        for (state, has_seed) in [("alive", false), ("down", true)] {
+            let member = serde_json::json!({
+                "node": "b", "epoch": 1, "address": "10.0.0.1:7400", "state": state, "in": true, "out": true, "version": "1",
+            });
+            let mut probed = evaluate(&[("c".to_owned(), PathState::Silent)], false);
+            defer_to_members(&mut probed, &[serde_json::from_value(member).unwrap()]);
+            assert_eq!(format!("{probed:?}").contains("--seed"), has_seed, "{state}");
+        }
     }
 
     #[test]

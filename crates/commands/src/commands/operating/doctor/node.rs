@@ -126,7 +126,10 @@ async fn check_network(client: &Client, facts: &Facts) -> Vec<Finding> {
     let own: Option<SocketAddr> = queried.address.as_ref().and_then(|address| address.parse().ok());
     let mut findings: Vec<Finding> = own.map(network::address_in_use).into_iter().collect();
     match client.node().is_on_this_host() {
-        true => findings.extend(network::check_paths(own.map(|own| own.ip()), sought, queried.zone.is_some()).await),
+        true => {
+            findings.extend(network::check_paths(own.map(|own| own.ip()), sought, queried.zone.is_some()).await);
+            network::defer_to_members(&mut findings, &queried.members);
+        }
         false => findings.extend(network::not_probed(&sought)),
     }
     findings
