@@ -12,7 +12,7 @@ use bellwether_delivery::{Reason, Refusal, pattern_warning, without_byte_order_m
 use bellwether_delivery::{Selecting, may_define};
 use bellwether_message::dead_letter::DEAD_LETTERS;
 use bellwether_outside::rules::EndpointName;
-use bellwether_outside::rules::endpoint::Selection;
+use bellwether_outside::rules::endpoint::{EndpointError, Selection};
 use bellwether_outside::rules::health::{Switch, without_answer};
 use bellwether_outside::rules::received::{ReceiveError, ReceivedAlert};
 use bellwether_outside::{ChangeError, EndpointView, Endpoints};
@@ -316,6 +316,11 @@ fn endpoints(api: &Api) -> Result<&Endpoints, Refusal> {
 fn refusal(err: ChangeError) -> Refusal {
     let reason = match &err {
         ChangeError::Unknown { .. } => Reason::UnknownEndpoint,
+        // Only the parser's words are shortened, so that its list of all fields fits.
+        ChangeError::Endpoint(EndpointError::Fields(words)) => {
+            let words = EndpointError::Fields(without_middle(words)).to_string();
+            return Refusal::violation(Violation::InvalidFields, &[], words);
+        }
         ChangeError::Endpoint(_) | ChangeError::Address(_) => {
             return Refusal::violation(Violation::InvalidFields, &[], without_middle(&err));
         }
