@@ -15,14 +15,14 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
         let words = "services could not be checked: this client is denied some of them";
         found.push(Problem::new(Kind::NotChecked, Check::Services, words));
     }
-    // An absent node is a problem of its own.
+    // An absent node is a problem of its own, and so is a lost address, without which no node answers.
     let missing = facts.lists.services.missing.iter();
     let silent = Vec::from_iter(
         missing
             .filter(|node| facts.is_up(node) && !facts.is_excused(node))
             .cloned(),
     );
-    if !silent.is_empty() {
+    if !silent.is_empty() && facts.roster.joining.address_problem.is_none() {
         let words = format!(
             "services could not be checked: no answer from {}",
             shortened(&silent, ", ")

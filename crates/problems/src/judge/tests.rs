@@ -101,6 +101,8 @@ fn only_complete_facts_are_well() {
     let problems =
         "not_checked:services warning, not_checked:streams warning, node_silent:b warning, node_silent:c warning";
     expect(&facts, problems, (2, 3));
+    facts.roster.joining.address_problem = Some("gone".to_owned());
+    assert!(found(&facts).starts_with("address_lost:a") && !found(&facts).contains("not_checked:services"));
 }
 
 #[test]
