@@ -45,7 +45,7 @@ pub(crate) fn render(columns: Columns, rows: &[Value], paint: Paint, width: Opti
 
 /// Formats rows so that each stays in one place: as one table if that fits, else [as blocks](render_blocks).
 pub(crate) fn render_unsplit(columns: Columns, rows: &[Value], paint: Paint, width: usize) -> String {
-    match total(columns.of(rows).iter().map(|column| column.narrowest)) <= width {
+    match fits(&columns.of(rows), width) {
         true => render(columns, rows, paint, Some(width)),
         false => render_blocks(columns, rows, paint, Some(width)),
     }
@@ -53,14 +53,16 @@ pub(crate) fn render_unsplit(columns: Columns, rows: &[Value], paint: Paint, wid
 
 /// Formats each row as a block of lines, with the title of a column and its value in each.
 pub(crate) fn render_blocks(columns: Columns, rows: &[Value], paint: Paint, width: Option<usize>) -> String {
-    let columns = columns.of(rows);
+    blocks(&columns.of(rows), paint, width.unwrap_or(usize::MAX))
+}
+
+fn blocks(columns: &[TextColumn], paint: Paint, width: usize) -> String {
     let turned = |row: usize| {
         let cells = columns[1..].iter().map(|column| column.cells[row].clone());
         TextColumn::new(&columns[0].cells[row], cells.collect(), false)
     };
-    let width = width.unwrap_or(usize::MAX);
-    let block = |row| side_by_side(&[&turned(0), &turned(row)], &|_| None, paint, width);
-    Vec::from_iter((1..=rows.len()).map(block)).join("\n")
+    let block = |row| side_by_side(&[&turned(0), &turned(row)], None, &|_| None, paint, width);
+    Vec::from_iter((1..columns[0].cells.len()).map(block)).join("\n")
 }
 
 /// Prints rows on standard output, as a table or as JSON.
@@ -139,11 +141,38 @@ pub(crate) fn lay_out(
             None => tables.push(vec![column]),
         }
     }
-    Vec::from_iter(tables.iter().map(|table| side_by_side(table, &colour, paint, width))).join("\n")
+    Vec::from_iter(
+        tables
+            .iter()
+            .map(|table| side_by_side(table, None, &colour, paint, width)),
+    )
+    .join("\n")
 }
 
-/// Formats one table, even if it is wider than `width`.
-fn side_by_side(table: &[&TextColumn], colour: &dyn Fn(usize) -> Option<Colour>, paint: Paint, width: usize) -> String {
+/// Formats columns so that each row stays in one place. If they do not fit, the last column gets a line of its own below
+/// each row. If the other columns do not fit either, each row becomes a block of lines.
+pub(crate) fn lay_out_unsplit(columns: &[TextColumn], paint: Paint, width: usize) -> String {
+    let (beside, below) = match columns {
+        all if fits(all, width) => (all, None),
+        [others @ .., last] if fits(others, width) => (others, Some(last)),
+        all => return blocks(all, paint, width),
+    };
+    side_by_side(&Vec::from_iter(beside), below, &|_| None, paint, width)
+}
+
+/// Whether the columns fit side by side, once their text is broken.
+pub(crate) fn fits(columns: &[TextColumn], width: usize) -> bool {
+    total(columns.iter().map(|column| column.narrowest)) <= width
+}
+
+/// Formats one table, even if it is wider than `width`. Each cell of `below` follows its row, indented.
+fn side_by_side(
+    table: &[&TextColumn],
+    below: Option<&TextColumn>,
+    colour: &dyn Fn(usize) -> Option<Colour>,
+    paint: Paint,
+    width: usize,
+) -> String {
     let mut text = String::new();
     let widths = widths(table, width);
     for row in 0..table[0].cells.len() {
@@ -151,7 +180,8 @@ fn side_by_side(table: &[&TextColumn], colour: &dyn Fn(usize) -> Option<Colour>,
             0 => Some(Colour::Bold),
             row => colour(row - 1),
         };
-        for line in lines(table, &widths, row) {
+        let last_line = below.map(|column| format!("{GAP}{}", column.cells[row]));
+        for line in lines(table, &widths, row).into_iter().chain(last_line) {
             match colour {
                 Some(colour) => text.push_str(&paint.paint(colour, line)),
                 None => text.push_str(&line),
@@ -281,6 +311,16 @@ mod tests {
              ALERT  0a41\n\
              TITLE  -\n"
         );
+    }
+
+    #[test]
+    fn the_last_column_moves_below_its_row_before_rows_become_blocks() {
+        let columns = [("NAME", "depth"), ("HOST", "web1"), ("PLOT", "▁▄█")];
+        let columns = columns.map(|(title, cell)| TextColumn::new(title, vec![cell.to_owned()], false));
+        let at = |width| lay_out_unsplit(&columns, Paint::NONE, width);
+        assert_eq!(at(17), "NAME   HOST  PLOT\ndepth  web1  ▁▄█\n");
+        assert_eq!(at(16), "NAME   HOST\n  PLOT\ndepth  web1\n  ▁▄█\n");
+        assert_eq!(at(10), "NAME  depth\nHOST  web1\nPLOT  ▁▄█\n");
     }
 
     #[test]

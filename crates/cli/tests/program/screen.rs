@@ -29,6 +29,10 @@ struct Terminal {
 
 impl Terminal {
     fn run(command: &mut Command) -> Self {
+        Self::with_width(120, command)
+    }
+
+    fn with_width(columns: u16, command: &mut Command) -> Self {
         let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
         // Or the program would keep its own terminal alive.
         fcntl_setfd(&ours, FdFlags::CLOEXEC).unwrap();
@@ -38,7 +42,7 @@ impl Terminal {
         let theirs = open(name, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty()).unwrap();
         let size = Winsize {
             ws_row: 24,
-            ws_col: 120,
+            ws_col: columns,
             ws_xpixel: 0,
             ws_ypixel: 0,
         };
@@ -86,7 +90,14 @@ impl Terminal {
 
 /// All that a command prints on a terminal.
 fn on_terminal(node: &RunningNode, line: &str) -> String {
-    let mut terminal = Terminal::run(bellwether(&words(&format!("--node {} {line}", node.url))).env("NO_COLOR", "1"));
+    on_terminal_of(120, node, line)
+}
+
+fn on_terminal_of(columns: u16, node: &RunningNode, line: &str) -> String {
+    let mut terminal = Terminal::with_width(
+        columns,
+        bellwether(&words(&format!("--node {} {line}", node.url))).env("NO_COLOR", "1"),
+    );
     let mut bytes = Vec::new();
     // On Linux, the end of a terminal is an error.
     let _ = terminal.ours.read_to_end(&mut bytes);
@@ -151,6 +162,29 @@ fn a_terminal_lists_the_series_of_the_bus_only_on_request() {
     assert!(!table.contains("_published"), "{table}");
     for line in ["metrics --all", "metrics events_*", "metrics --format json"] {
         assert!(on_terminal(&node, line).contains("events_published"), "{line}");
+    }
+}
+
+#[test]
+fn each_series_stays_in_one_place_on_a_narrow_terminal() {
+    let node = RunningNode::start();
+    let report = r#"{"component":"shop","metrics":{"jobs_that_wait_for_a_worker":3,"queue":"newsletter"}}"#;
+    node.run(&["broadcast", "metrics", report]).output();
+    until_piped(&node, "metrics jobs_*", "queue=newsletter");
+    for line in ["metrics jobs_*", "metrics jobs_* --since 24h"] {
+        let table = on_terminal_of(80, &node, line);
+        assert!(table.lines().all(|line| line.chars().count() <= 80), "{table}");
+        for part in [
+            "SERIES",
+            "HOST",
+            "jobs_that_wait_for_a_worker",
+            "(shop)",
+            "queue=newsletter",
+            "█",
+        ] {
+            assert_eq!(table.matches(part).count(), 1, "{part}: {table}");
+        }
+        assert!(on_terminal_of(160, &node, line).contains("COMPONENT"));
     }
 }
 

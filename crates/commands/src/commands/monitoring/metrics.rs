@@ -17,7 +17,7 @@ use crate::output::{self, Format, Paint, printable};
 use crate::past::{End, Period, local};
 use crate::runtime::block_on;
 use crate::service_list::TagOptions;
-use crate::table::{TextColumn, lay_out};
+use crate::table::{TextColumn, fits, lay_out_unsplit};
 
 /// Characters in the plot of the last hour, and in that of a chosen period.
 const SMALL_PLOT: u16 = 16;
@@ -140,9 +140,7 @@ impl Metrics {
             column("NAME", false, &|series| Some(series.name.clone())),
             column("HOST", false, &|series| Some(series.host.clone())),
             column("COMPONENT", false, &|series| Some(series.component.clone())),
-            column("LABELS", false, &|series| {
-                Some(Vec::from_iter(series.labels.iter().map(|(name, value)| format!("{name}={value}"))).join(" "))
-            }),
+            column("LABELS", false, &|series| Some(labels(series))),
         ];
         let unit = column("UNIT", false, &|series| Some(series.unit.clone()));
         if let (Some(_), Some(from), Some(step_s)) = (self.period.since, list.from, list.step_s) {
@@ -165,8 +163,29 @@ impl Metrics {
                 column("LAST HOUR", false, &|series| Some(plot(&series.mean))),
             ]);
         }
-        output::write(lay_out(&columns, |_| None, Paint::for_stdout(), output::columns()))
+        let width = output::columns().unwrap_or(usize::MAX);
+        if !fits(&columns, width) {
+            // One column takes the place of NAME, COMPONENT and LABELS, since its text can be broken into lines.
+            columns.drain(2..4);
+            columns[0] = column("SERIES", false, &|series| Some(full_name(series)));
+        }
+        output::write(lay_out_unsplit(&columns, Paint::for_stdout(), width))
     }
+}
+
+fn labels(series: &ListedSeries) -> String {
+    Vec::from_iter(series.labels.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
+}
+
+/// What tells a series from the others of its host, such as `depth (shop) queue=mail`.
+fn full_name(series: &ListedSeries) -> String {
+    let component = match series.component.as_str() {
+        "" => String::new(),
+        component => format!(" ({component})"),
+    };
+    format!("{}{component} {}", series.name, labels(series))
+        .trim_end()
+        .to_owned()
 }
 
 /// Whether a node reports the series about its own instances or links. The dashboard has the same rule.
