@@ -31,10 +31,13 @@ pub(crate) struct Period {
 /// The options `--since` and `--until`.
 #[derive(Debug, Args)]
 struct TypedPeriod {
-    /// Begin at this time: `8h` (ago); `22:00`, `yesterday`, `2026-12-23 22:00` or `Dec 23 22:00` in local time; or RFC 3339
+    /// Begin at this time: `8h` (ago); `22:00`, `yesterday`, `2026-12-23 22:00` or `Dec 23 22:00` in local time; or RFC 3339.
+    /// A time of day is today's if it has passed, and otherwise yesterday's
     #[arg(long, value_name = "TIME", value_parser = since, allow_hyphen_values = true)]
     since: Option<String>,
-    /// Show what there is before this time, and end: a time as for `--since`, a future time, or `now` for everything so far
+    /// Show what there is before this time, and end: a time as for `--since`, a future time, or `now` for everything so far.
+    /// A time of day is today's if it has passed, and otherwise yesterday's. It is today's if `--since` is a date or an
+    /// age. It moves to a later day if it would be before `--since`. To name the day, write `today 23:50` or `yesterday 23:50`
     #[arg(long, value_name = "TIME", value_parser = until, allow_hyphen_values = true)]
     until: Option<String>,
 }
