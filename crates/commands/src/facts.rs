@@ -1,11 +1,12 @@
 //! Asks a node of any release for the facts that the judge needs.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use bellwether_client::{CallError, Client, Path};
 use bellwether_message::Timestamp;
 use bellwether_message::views::report::ListedSubscription;
-use bellwether_message::views::roster::{ListedMember, Lives, own_row};
+use bellwether_message::views::roster::{ListedMember, Lives, Seed, own_row};
 use bellwether_problems::{Check, Lists, Roster};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -27,6 +28,18 @@ pub(crate) async fn roster_of(client: &Client, members: Vec<ListedMember>) -> Re
         seeds: if_known(client, "/v1/seeds").await?,
         members,
     })
+}
+
+/// Describes the seeds to which the node has no link. People are not told that the seed of an absent member is silent,
+/// because the advice about the member is all that they need.
+pub(crate) fn seed_problems(seeds: &[Seed], lives: &Lives, is_for_people: bool) -> Vec<String> {
+    let is_explained = |seed: &Seed| {
+        let absent = lives.near().filter(|life| life.is_absent());
+        let mut addresses = absent.filter_map(|life| life.address.parse::<SocketAddr>().ok());
+        seed.reason.as_deref() == Some("no_answer") && addresses.any(|address| seed.addresses.contains(&address))
+    };
+    let told = seeds.iter().filter(|seed| !(is_for_people && is_explained(seed)));
+    told.filter_map(Seed::problem).collect()
 }
 
 /// Asks for all lists, and notes which could not be read. One after the other, since a client may have few connections.
@@ -112,6 +125,27 @@ pub(crate) mod tests {
         };
         let (all, zone) = (members.iter().map(life).collect(), Some("here".to_owned()));
         Lives { all, zone, at }
+    }
+
+    #[test]
+    fn people_are_not_told_that_the_seed_of_an_absent_member_is_silent() {
+        for (member, address, reason, is_told) in [
+            ("b down", "10.0.0.1:7400", "no_answer", false),
+            ("b stopped", "10.0.0.1:7400", "no_answer", false),
+            ("b alive", "10.0.0.1:7400", "no_answer", true),
+            ("b down", "10.0.0.9:7400", "no_answer", true),
+            ("b down", "10.0.0.1:7400", "other_secret", true),
+        ] {
+            let seed = json!({"seed": "b:7400", "problem": "why", "addresses": [address], "reason": reason});
+            let seeds: [Seed; 1] = [serde_json::from_value(seed).unwrap()];
+            let problems = |is_for_people| seed_problems(&seeds, &lives(&[member]), is_for_people);
+            assert_eq!(
+                problems(true).len(),
+                usize::from(is_told),
+                "{member} {address} {reason}"
+            );
+            assert_eq!(problems(false), ["b:7400: why"]);
+        }
     }
 
     #[test]

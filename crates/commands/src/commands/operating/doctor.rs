@@ -75,6 +75,7 @@ impl Doctor {
         let is_host_checked = self.is_host_checked();
         let node = self.node.or_node_of(&self.settings);
         let host = is_host_checked.then(|| Host::of(self.settings.or_of_service()));
+        let is_for_people = self.output.format == Format::Text && output::columns().is_some();
         block_on(async {
             let mut findings = match host {
                 Some(host) => host.check().await,
@@ -82,7 +83,7 @@ impl Doctor {
             };
             let (mut of_node, problems) = match self.offline {
                 true => (Vec::new(), None),
-                false => node::check(&node, self.remove_foreign).await,
+                false => node::check(&node, self.remove_foreign, is_for_people).await,
             };
             network::defer_to_node(&mut findings, &mut of_node);
             findings.extend(of_node);

@@ -2,7 +2,7 @@
 
 use bellwether_client::{Client, ClientInfo, HostList, Path};
 use bellwether_message::views::Tags;
-use bellwether_message::views::roster::{ListedLife, ListedMember, Seed};
+use bellwether_message::views::roster::{ListedLife, ListedMember};
 use bellwether_message::{Instance, Timestamp, Topic};
 use bellwether_problems::Roster;
 use clap::Args;
@@ -144,7 +144,7 @@ impl Members {
             for member in joining.missing().filter(|_| is_alone) {
                 print_stderr(format_args!("no link to the remembered member {}", printable(&member)));
             }
-            for problem in seeds.iter().filter_map(Seed::problem) {
+            for problem in facts::seed_problems(&seeds, &lives, output::columns().is_some()) {
                 print_stderr(format_args!("no link to the seed {}", printable(&problem)));
             }
             for duplicate in members.iter().filter_map(ListedMember::name_clash) {

@@ -12,7 +12,7 @@ use super::finding::{Finding, Verdict};
 use super::state;
 
 /// The results of a check: its problems, or else what it has seen. Scripts expect one result, except for streams.
-pub(super) fn check(check: Check, facts: &Facts, judgement: &Judgement) -> Vec<Finding> {
+pub(super) fn check(check: Check, facts: &Facts, judgement: &Judgement, is_for_people: bool) -> Vec<Finding> {
     // Without its address, the node knows nothing about the others.
     let is_blind = facts.roster.joining.address_problem.is_some();
     if is_blind && matches!(check, Check::Members | Check::Links | Check::Zones | Check::Alerts) {
@@ -24,7 +24,7 @@ pub(super) fn check(check: Check, facts: &Facts, judgement: &Judgement) -> Vec<F
         .filter(|problem| verdict(problem) != Verdict::Ok);
     let (mut problems, others): (Vec<&Judged>, Vec<_>) = all.partition(|problem| problem.check == check);
     problems.sort_by_key(|problem| Reverse(verdict(problem)));
-    let fine = || state::describe(check, facts, judgement).map(|found| Finding::ok(check.name(), found));
+    let fine = || state::describe(check, facts, judgement, is_for_people).map(|found| Finding::ok(check.name(), found));
     let finding = match check {
         Check::Streams if !problems.is_empty() => return one_each(&problems),
         Check::Alerts => together(&problems).or_else(|| alerts_elsewhere(&others)),
@@ -103,7 +103,7 @@ mod tests {
             problems: problems.iter().map(problem).collect(),
             ..Judgement::default()
         };
-        check(of, &Facts::default(), &judgement)
+        check(of, &Facts::default(), &judgement, false)
     }
 
     #[test]

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bellwether_client::{CallError, Client};
-use bellwether_message::views::roster::Seed;
 use bellwether_message::{NodeId, Timestamp};
 use bellwether_problems::{Check, Facts, Judged, judge};
 use tokio::time::Instant;
@@ -31,8 +30,12 @@ struct MeshState {
 }
 
 /// Queries the node, and returns the results of the checks with all problems. With `removes_foreign`, removes first what is
-/// left of another mesh.
-pub(super) async fn check(options: &ConnectOptions, removes_foreign: bool) -> (Vec<Finding>, Option<Vec<Judged>>) {
+/// left of another mesh. The wording for scripts stays the same; `is_for_people` selects the wording for a terminal.
+pub(super) async fn check(
+    options: &ConnectOptions,
+    removes_foreign: bool,
+    is_for_people: bool,
+) -> (Vec<Finding>, Option<Vec<Judged>>) {
     let client = match options.connect().await {
         Ok(client) => client,
         Err(failure) => return (vec![unreachable(failure)], None),
@@ -47,9 +50,9 @@ pub(super) async fn check(options: &ConnectOptions, removes_foreign: bool) -> (V
     };
     let (judgement, mut findings) = (judge(&facts), Vec::new());
     for check in Check::ALL {
-        let mut of_check = mesh::check(check, &facts, &judgement);
+        let mut of_check = mesh::check(check, &facts, &judgement, is_for_people);
         match check {
-            Check::Node if of_check.is_empty() => of_check.extend(node_status(&client, &facts)),
+            Check::Node if of_check.is_empty() => of_check.extend(node_status(&client, &facts, is_for_people)),
             Check::Address if of_check.is_empty() => of_check = check_network(&client, &facts).await,
             Check::Alerts => of_check.push(other_mesh.clone()),
             Check::Versions => of_check.push(clocks.clone()),
@@ -136,7 +139,7 @@ async fn check_network(client: &Client, facts: &Facts) -> Vec<Finding> {
 }
 
 /// The state of the queried node.
-fn node_status(client: &Client, facts: &Facts) -> Option<Finding> {
+fn node_status(client: &Client, facts: &Facts, is_for_people: bool) -> Option<Finding> {
     let (queried, roster) = (facts.own_snapshot()?, &facts.roster);
     let mut found = format!(
         "{} answers at {}, uptime {} s",
@@ -144,7 +147,7 @@ fn node_status(client: &Client, facts: &Facts) -> Option<Finding> {
         client.node(),
         queried.uptime_ms / 1_000
     );
-    let unlinked = Vec::from_iter(roster.seeds.iter().filter_map(Seed::problem));
+    let unlinked = facts::seed_problems(&roster.seeds, &roster.lives, is_for_people);
     if !unlinked.is_empty() && roster.joining.address_problem.is_none() {
         found += &format!("; no link to its seed {}", unlinked.join("; nor to "));
     }

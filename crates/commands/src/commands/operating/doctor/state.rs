@@ -17,7 +17,7 @@ const FAR_US: u64 = 40_000;
 const MANY_MEMBERS: usize = 10;
 
 /// What a check without problems has seen. `None` if it is then left out.
-pub(super) fn describe(check: Check, facts: &Facts, judgement: &Judgement) -> Option<String> {
+pub(super) fn describe(check: Check, facts: &Facts, judgement: &Judgement, is_for_people: bool) -> Option<String> {
     Some(match check {
         Check::Members => members(facts, judgement.members),
         Check::Links => {
@@ -42,7 +42,7 @@ pub(super) fn describe(check: Check, facts: &Facts, judgement: &Judgement) -> Op
             }
         }
         Check::Mtu => packets(facts),
-        Check::Storage => stored(&facts.lists.instances),
+        Check::Storage => stored(&facts.lists.instances, is_for_people),
         Check::Groups => match BTreeSet::from_iter(facts.snapshots().flat_map(|of| of.groups.keys())).len() {
             0 => "there are no work groups".to_owned(),
             count => format!("work groups without problems: {count}"),
@@ -116,13 +116,15 @@ fn packets(facts: &Facts) -> String {
 }
 
 /// Lists the instances on disk, with the time of the oldest message and the duration of a sync.
-fn stored(instances: &[InstanceInfo]) -> String {
+fn stored(instances: &[InstanceInfo], is_for_people: bool) -> String {
     let on_disk = instances.iter().filter(|info| info.storage == "disk");
     let stored: Vec<String> = on_disk
         .map(|info| {
             let mut text = info.instance.to_string();
             if let Some(since) = info.stored_since {
                 text += &format!(" since {since}");
+            } else if is_for_people {
+                text += " has no messages";
             }
             if info.sync_us > 0 {
                 text += &format!(", synced in {:.1} ms", info.sync_us as f64 / 1e3);
@@ -207,11 +209,11 @@ mod tests {
         let instances: Vec<InstanceInfo> = serde_json::from_value(json!([
             {"instance": "events", "max_payload_bytes": 1, "storage": "memory"},
             {"instance": "audit", "max_payload_bytes": 1, "storage": "disk", "stored_since": "2026-11-22T03:00:00Z", "sync_us": 420},
+            {"instance": "security", "max_payload_bytes": 1, "storage": "disk"},
         ])).unwrap();
-        assert_eq!(stored(&instances[..1]), "all instances are kept in memory");
-        assert_eq!(
-            stored(&instances),
-            "on disk: audit since 2026-11-22T03:00:00.000Z, synced in 0.4 ms"
-        );
+        assert_eq!(stored(&instances[..1], true), "all instances are kept in memory");
+        let for_scripts = "on disk: audit since 2026-11-22T03:00:00.000Z, synced in 0.4 ms; security";
+        assert_eq!(stored(&instances, false), for_scripts);
+        assert_eq!(stored(&instances, true), format!("{for_scripts} has no messages"));
     }
 }
