@@ -38,7 +38,7 @@ impl Problem {
             Kind::ResourceCritical | Kind::ResourceWarning
                 if self.text("resource") == Some("disk") && self.text("mount").is_some() =>
             {
-                "on that host, find what fills the disk with `du -xh -d 2 MOUNT`, or enlarge the disk"
+                "on that host, find what fills the disk with `du -axh -d 2 MOUNT`, or enlarge the disk"
             }
             kind => kind.row().remedy,
         }
@@ -162,7 +162,7 @@ mod tests {
                 Kind::ResourceWarning,
                 "b:x",
                 json!({"resource": "disk", "mount": "/my data"}),
-                "du -xh -d 2 '/my data'",
+                "du -axh -d 2 '/my data'",
             ),
         ] {
             let nodes = ["b", "c"].map(|node| NodeId::new(node).unwrap());
