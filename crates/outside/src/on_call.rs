@@ -137,7 +137,10 @@ impl OnCall {
         let id = notice::id_of(name.as_str(), &notices, |id| shared.version(&keys::incident(name, id)));
         notice::prepare(&self.sending.routed, &mut notices, id);
         let notices = notices.as_slice();
-        let quoting = self.quotes.added_to(&self.sending, notices).await?;
+        let quoting = self
+            .quotes
+            .added_to(&self.sending, notices, &self.comparison.known)
+            .await?;
         let (sending, first, began) = (&*self.sending, &notices.first()?.incident, Instant::now());
         let subject = Subject {
             id: &format!("alert {}", first.id),

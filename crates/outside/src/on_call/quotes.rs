@@ -11,7 +11,7 @@ use bellwether::access::{Access, Credentials};
 use bellwether::alerts::Level;
 use bellwether::catalogue::log_record::LogRecord;
 use bellwether::subscriptions::{Query, Search, SubscribeOptions};
-use bellwether::{Delivery, Instance, Node, Pattern, ReplayFrom};
+use bellwether::{Delivery, Instance, Node, NodeId, Pattern, ReplayFrom};
 use bellwether_message::Severity;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -38,8 +38,9 @@ type Found = watch::Receiver<Option<Vec<String>>>;
 
 /// The quotes of one endpoint. Dropping it ends the searches.
 pub(super) struct Quotes {
-    /// By the id of each incident that is due or known: the escalation level of its page, and the lines once they are found.
-    of_incidents: BTreeMap<String, (Level, Found)>,
+    /// By the id of each incident that is due or known: the escalation level and the host of its notice, and the
+    /// lines once they are found.
+    of_incidents: BTreeMap<String, ((Level, NodeId), Found)>,
     searches: JoinSet<()>,
     permits: Arc<Semaphore>,
     /// How long the last request has waited for its quotes. No new page was noticed in that time.
@@ -68,16 +69,22 @@ impl Quotes {
         let needed = due.iter().map(|notice| &notice.incident).chain(repeated);
         let needed = BTreeSet::from_iter(needed.map(|incident| &incident.id));
         self.of_incidents.retain(|id, _| needed.contains(id));
-        for notice in due {
-            self.ask(sending, notice);
+        for notice in with_leads(sending, due, known) {
+            self.ask(sending, &notice);
         }
         self.waited = Duration::ZERO;
     }
 
-    /// Copies notices, and adds their quotes. `None` if this node has to stop sending during the wait.
-    pub(super) async fn added_to(&mut self, sending: &Sending, notices: &[Notice]) -> Option<Vec<Notice>> {
+    /// Copies notices, and adds their leads and quotes. `None` if this node has to stop sending during the wait.
+    pub(super) async fn added_to(
+        &mut self,
+        sending: &Sending,
+        notices: &[Notice],
+        known: &[Incident],
+    ) -> Option<Vec<Notice>> {
+        let mut notices = with_leads(sending, notices, known);
         let asked = Vec::from_iter(notices.iter().map(|notice| self.ask(sending, notice)));
-        let (mut notices, began) = (notices.to_vec(), Instant::now());
+        let began = Instant::now();
         for (notice, found) in notices.iter_mut().zip(asked) {
             let mut lines = None;
             if let Some(mut found) = found {
@@ -96,23 +103,29 @@ impl Quotes {
     /// The result of the search for a notice, which begins now unless it has begun. `None` if the notice quotes nothing.
     fn ask(&mut self, sending: &Sending, notice: &Notice) -> Option<Found> {
         let Notice { event, incident } = notice;
-        let has_quote = notice.is_page() || (is_repeated(sending) && *event != Event::Resolve);
+        let has_quote = notice.tells_of_failure() || (is_repeated(sending) && *event != Event::Resolve);
         if !sending.routed.quotes_logs || !has_quote {
             return None;
         }
-        let level = incident.level();
-        if let Some((_, found)) = self.of_incidents.get(&incident.id).filter(|(at, _)| *at == level) {
+        let evidence = Evidence::of(incident)?;
+        let purpose = (incident.level(), evidence.host.clone());
+        if let Some((_, found)) = self.of_incidents.get(&incident.id).filter(|(of, _)| *of == purpose) {
             return Some(found.clone());
         }
-        let evidence = Evidence::of(incident)?;
         let (result, found) = watch::channel(None);
         let deadline = Instant::now() + FOUND_WITHIN.saturating_sub(self.waited).max(AT_LEAST);
         let finding = find(sending.node.clone(), evidence, self.permits.clone(), deadline);
         self.searches
             .spawn(async move { drop(result.send_replace(Some(finding.await))) });
-        self.of_incidents.insert(incident.id.clone(), (level, found.clone()));
+        self.of_incidents.insert(incident.id.clone(), (purpose, found.clone()));
         Some(found)
     }
+}
+
+fn with_leads(sending: &Sending, notices: &[Notice], known: &[Incident]) -> Vec<Notice> {
+    let alerts = sending.node.alerts();
+    let copy = |notice: &Notice| notice.with_lead(known, |keys| alerts.with_keys(keys));
+    notices.iter().map(copy).collect()
 }
 
 /// Alertmanager replaces the annotations of an alert with those of each repetition.

@@ -21,6 +21,7 @@
 //! | more severe than before, or raised again after an acknowledgement | any | trigger with a new id, and resolve |
 
 mod difference;
+mod lead;
 mod spread;
 mod together;
 
@@ -215,25 +216,25 @@ fn acknowledged(alert: &AlertView, incident: &Incident) -> Notice {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use bellwether::catalogue::alert::PAGED_AS;
     use bellwether_message::NodeId;
 
     use super::*;
 
-    pub(super) const RULE: Rule = Rule {
+    pub(crate) const RULE: Rule = Rule {
         severity: Severity::Error,
         level: Level::Level1,
         is_complete: true,
     };
 
-    pub(super) fn affected(name: &str, has_recovered: bool) -> AffectedNode {
+    pub(crate) fn affected(name: &str, has_recovered: bool) -> AffectedNode {
         let mut node = AffectedNode::default();
         (node.node, node.has_recovered) = (name.to_owned(), has_recovered);
         node
     }
 
-    pub(super) fn alert(id: &str, severity: Severity, state: AlertState) -> AlertView {
+    pub(crate) fn alert(id: &str, severity: Severity, state: AlertState) -> AlertView {
         AlertView {
             alert_id: id.to_owned(),
             key: "disk:a".to_owned(),

@@ -17,10 +17,14 @@ const BEFORE_ALERT: Duration = Duration::from_mins(15);
 const BEFORE_EXIT: Duration = Duration::from_secs(5);
 /// The journal may give that line a later time than the exit. systemd restarts a program after 100 ms by default.
 const AFTER_EXIT: Duration = Duration::from_millis(50);
-/// Longest text of a quoted line. A quote has up to three lines.
+/// Most lines of a quote.
+const LINES: usize = 3;
+/// Longest text of a quoted line.
 const LINE_BYTES: usize = 300;
 /// Of a longer record, this many bytes at each end are kept.
 const END_BYTES: usize = 8 * 1024;
+/// Begins the frames of Go, which are not indented.
+const GO_FRAMES: &str = "goroutine ";
 /// The beginnings of the lines that every traceback of a language has.
 const BOILERPLATE: [&str; 7] = [
     "Traceback (most recent",
@@ -40,6 +44,8 @@ pub(crate) struct Evidence {
     pub(crate) services: Vec<String>,
     pub(crate) since: Timestamp,
     source: Source,
+    /// Whether the notice names other hosts, too, so that the quote has to name its host.
+    is_one_of_several: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +70,8 @@ pub(crate) struct Logged {
 impl Evidence {
     /// `None` if logs do not explain an alert of this kind.
     pub(crate) fn of(incident: &Incident) -> Option<Self> {
-        let text = |name: &str| incident.context.get(name).and_then(Value::as_str);
+        let (lead, hosts) = (incident.lead(), incident.failing_nodes().len());
+        let text = |name: &str| lead.details.get(name).and_then(Value::as_str);
         // In a search, `*` would select other services, too.
         let named = |name: &str| (!name.contains('*')).then(|| vec![name.to_owned()]);
         let (source, services) = match (own_kind(incident)?, text("output").unwrap_or_default()) {
@@ -74,20 +81,21 @@ impl Evidence {
                 // The check of a unit may have another name than the unit, with which its output begins.
                 let unit = output.split(' ').next().filter(|_| output.contains("`journalctl -u "));
                 services.extend(unit.and_then(named).into_iter().flatten());
-                let is_job = incident.context.contains_key("exit_code");
+                let is_job = lead.details.contains_key("exit_code");
                 (if is_job { Source::Job } else { Source::Service }, services)
             }
             (Kind::MetricCritical | Kind::MetricWarning, _) if text("metric_name")? == "bellwether.log_errors" => {
-                let series = incident.context.get("series")?.as_array()?;
+                let series = lead.details.get("series")?.as_array()?;
                 (Source::Threshold, series.iter().filter_map(counted_service).collect())
             }
             _ => return None,
         };
         Some(Self {
-            host: NodeId::new(incident.failing_nodes().first()?).ok()?,
+            host: NodeId::new(&lead.host).ok()?,
             services,
-            since: incident.raised_at.before(BEFORE_ALERT),
+            since: lead.failed_at.before(BEFORE_ALERT),
             source,
+            is_one_of_several: hosts > 1,
         })
     }
 
@@ -115,10 +123,14 @@ impl Evidence {
         let minute = time
             .get("2026-01-31T".len().."2026-01-31T23:59".len())
             .unwrap_or_default();
+        let label = match self.is_one_of_several {
+            true => format!("Log of {} at {minute}", self.host),
+            false => format!("Log at {minute}"),
+        };
         let quoted = |line: &str| {
             let kept = shortened(line, LINE_BYTES);
             let rest = if kept.len() < line.len() { "…" } else { "" };
-            format!("Log at {minute}: {}{rest}", one_line(kept))
+            format!("{label}: {}{rest}", one_line(kept))
         };
         telling(&lines, self.source).into_iter().map(quoted).collect()
     }
@@ -160,15 +172,13 @@ fn last_words(last: &[Logged]) -> Option<&Logged> {
     last.iter().filter(|record| !record.is_of_systemd()).rfind(is_before)
 }
 
-/// Up to three lines of one error, without its frames. The line that tells most is the last.
+/// Up to three lines of one error, without its frames. In a traceback, the line that tells most is the last.
 fn telling<'a>(lines: &[&'a str], source: Source) -> Vec<&'a str> {
     let has_words = |line: &&str| line.contains(char::is_alphanumeric);
-    let is_message = |line: &&str| {
-        has_words(line) && !line.starts_with([' ', '\t']) && !BOILERPLATE.iter().any(|start| line.starts_with(start))
-    };
+    let is_boilerplate = |line: &&str| BOILERPLATE.iter().any(|start| line.starts_with(start));
+    let is_message = |line: &&str| has_words(line) && !line.starts_with([' ', '\t']) && !is_boilerplate(line);
     let messages = |lines: &[&'a str]| {
-        // The frames of Go are not indented.
-        let before_frames = lines.iter().copied().take_while(|line| !line.starts_with("goroutine "));
+        let before_frames = lines.iter().copied().take_while(|line| !line.starts_with(GO_FRAMES));
         Vec::from_iter(before_frames.filter(is_message))
     };
     let around_last_frame = |start: &str| {
@@ -181,10 +191,16 @@ fn telling<'a>(lines: &[&'a str], source: Source) -> Vec<&'a str> {
         None => around_last_frame("at ").and_then(|(before, _)| messages(before).pop()),
     };
     let (mut chosen, last) = (messages(lines), lines.iter().copied().rfind(has_words));
-    if source == Source::Job {
+    let is_of_traceback = |line: &&str| line.starts_with(GO_FRAMES) || is_boilerplate(line);
+    if source == Source::Job && exception.is_none() && !lines.iter().any(is_of_traceback) {
+        // The very last line may only say that the program gives up.
+        chosen = Vec::from_iter(lines.iter().copied().filter(has_words));
+        chosen.dedup();
+        chosen.drain(..chosen.len().saturating_sub(LINES));
+    } else if source == Source::Job {
         chosen = Vec::from_iter(exception.or(chosen.pop()).into_iter().chain(last));
     } else {
-        chosen.truncate(2);
+        chosen.truncate(LINES - 1);
         chosen.retain(|line| Some(*line) != exception);
         chosen.extend(exception.or(last.filter(|_| chosen.is_empty())));
     }

@@ -125,6 +125,38 @@ async fn a_threshold_on_errors_quotes_the_exception_of_the_newest_traceback() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_update_and_the_repeated_page_are_about_the_host_that_has_failed_last() {
+    let lab = Lab::default();
+    let (node, _endpoints, network) = start(&lab).await;
+    fail(&node, "shop", "dead");
+    sleep(Duration::from_mins(10)).await;
+    log(&node, "shop:error", "pool is empty");
+    let context = json!({"service": "shop", "status": "unhealthy", "output": "status 503"});
+    let program = node.integration().about_node("a");
+    program
+        .broadcast_alert("service_health_failure", "error", "it fails", context)
+        .unwrap();
+    sleep(Duration::from_mins(6)).await;
+    let (chat, plain) = (texts(&network, "chat", "/text"), texts(&network, "plain", "/text"));
+    assert_eq!(chat.len(), 3, "{chat:?}");
+    assert!(
+        chat[0].contains("--host=dead ") && chat[1].starts_with("🟠 UPDATE"),
+        "{chat:?}"
+    );
+    for text in &chat[1..] {
+        for part in ["output: status 503\nLog of a at ", ": pool is empty\n", "--host=a "] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
+    assert!(
+        plain[1].contains("status 503") && !plain.concat().contains("pool"),
+        "{plain:?}"
+    );
+    let pager = texts(&network, "pager", "/payload/custom_details/log");
+    assert!(pager[1].ends_with(": pool is empty"), "{pager:?}");
+}
+
 #[tokio::test]
 async fn the_logs_of_another_host_are_quoted_and_a_dead_host_holds_no_page_back() {
     let (lab, network) = (Lab::default(), TestNetwork::default());

@@ -31,6 +31,8 @@ const PARTS: &str = "$bw:parts";
 const STORY: &str = "$bw:story";
 /// The lines that a page quotes. Only in the copy of a notice that is being sent, since incidents are shared and stored.
 const QUOTE: &str = "$bw:quote";
+/// The host that a notice [leads to](Incident::lead). Only in the copy of a notice that is being sent.
+pub(super) const LEAD: &str = "$bw:lead";
 
 /// The mail that has opened an incident.
 #[derive(Debug, Serialize, Deserialize)]
@@ -292,10 +294,13 @@ fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    [FAILING, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY, QUOTE].contains(&name)
+    [
+        FAILING, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY, QUOTE, LEAD,
+    ]
+    .contains(&name)
 }
 
-fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {
+pub(super) fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {
     let mut context = context.clone();
     context.retain(|name, _| !is_reserved(name));
     context

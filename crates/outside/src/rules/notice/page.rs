@@ -11,7 +11,7 @@ use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::sequel::Sequel;
 
 /// The fields in the context of a node's own alert that help a person. The other fields, such as epochs, are for programs.
-const FOR_PEOPLE: [&str; 5] = ["output", "reason", "error", "services", "tags"];
+const FOR_PEOPLE: [&str; 4] = ["output", "reason", "error", "services"];
 /// Separates the remedy in the title of a node's own alert.
 const TO_DO: &str = ". To do: ";
 /// Replaces a remedy that does not fit: a command that is cut off may do something else.
@@ -53,9 +53,10 @@ pub(super) fn headline(incident: &Incident) -> String {
 fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> String {
     let (state, what) = (state(notice), headline(incident));
     let (first, last) = match event {
-        Event::Trigger if incident.is_updated() => {
+        Event::Trigger if !notice.tells_of_failure() => {
             return room.cut(&format!("🟠 {state}: {what}"), 1).unwrap_or_default();
         }
+        Event::Trigger if incident.is_updated() => (format!("🟠 {state}: {what}"), None),
         Event::Trigger if incident.severity >= Severity::Error => (format!("🔴 {state}: {what}"), None),
         Event::Trigger => (format!("🟡 {state}: {what}"), None),
         Event::Acknowledge => {
@@ -73,7 +74,7 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
     };
     let link = incident
         .story()
-        .filter(|_| notice.is_page())
+        .filter(|_| notice.tells_of_failure())
         .and_then(|url| room.link(url));
     let mut lines = vec![room.cut(&first, 2), room.cut(&when_and_where(notice), 2)];
     match last {
@@ -89,7 +90,8 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
             lines.push(details(incident).and_then(|details| room.cut(&details, parts)));
             // The last line tells most, so it gets its room first.
             let quote = Vec::from_iter(quote.iter().rev().map(|line| room.cut(line, 1)));
-            lines.extend(quote.into_iter().rev().chain([remedy, acknowledge]));
+            let tags = tags(incident).and_then(|tags| room.cut(&tags, 1));
+            lines.extend(quote.into_iter().rev().chain([tags, remedy, acknowledge]));
         }
     }
     Vec::from_iter(lines.into_iter().flatten().chain(link)).join("\n")
@@ -111,7 +113,8 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
     let nodes = Some(incident.failing_nodes()).filter(|nodes| !nodes.is_empty());
     let nodes = nodes.map_or_else(|| incident.node.clone(), |nodes| named(&nodes));
     let nodes = lost_with_zone(incident).unwrap_or(nodes);
-    let is_unanswered = *event == Event::Trigger && incident.level() > Level::Level1;
+    let is_unanswered =
+        *event == Event::Trigger && incident.acknowledged_by.is_none() && incident.level() > Level::Level1;
     let unanswered = if is_unanswered {
         " Nobody has acknowledged it."
     } else {
@@ -136,7 +139,7 @@ fn lost_with_zone(incident: &Incident) -> Option<String> {
 }
 
 fn details(incident: &Incident) -> Option<String> {
-    let (mut details, annotations) = (incident.details(), incident.context.get(ANNOTATIONS));
+    let (mut details, annotations) = (incident.lead().details, incident.context.get(ANNOTATIONS));
     if own_kind(incident).is_some() {
         let is_news =
             |value: &Value| !value.is_null() && value.as_str().is_none_or(|text| !incident.title.contains(text));
@@ -154,6 +157,14 @@ fn details(incident: &Incident) -> Option<String> {
     (!details.is_empty()).then(|| format!("Details: {}", listed(&details)))
 }
 
+/// The tags of the host, in the alert of a node. A program's field of that name is one of the details.
+fn tags(incident: &Incident) -> Option<String> {
+    let details = own_kind(incident).map(|_| incident.lead().details)?;
+    let tags = details.get("tags")?.as_object()?.iter();
+    let tags = Vec::from_iter(tags.filter_map(|(name, value)| Some(format!("{name}={}", value.as_str()?))));
+    (!tags.is_empty()).then(|| format!("Tags: {}", tags.join(", ")))
+}
+
 /// The advice that `doctor` gives, or the runbook of an alert of Prometheus.
 fn remedy(incident: &Incident) -> String {
     if let Some(url) = incident
@@ -168,12 +179,12 @@ fn remedy(incident: &Incident) -> String {
     }
     match own_kind(incident).zip(incident.key.split_once(':')) {
         Some((kind, (_, subject))) => {
-            let nodes = incident
-                .failing_nodes()
-                .into_iter()
-                .filter_map(|node| NodeId::new(node).ok());
+            let (lead, mut nodes) = (incident.lead(), incident.failing_nodes());
+            // A command for one host names the first.
+            nodes.sort_by_key(|node| *node != lead.host);
+            let nodes = nodes.into_iter().filter_map(|node| NodeId::new(node).ok());
             Problem::new(kind, subject, "")
-                .names(incident.details())
+                .names(lead.details)
                 .nodes(nodes)
                 .advice()
         }
@@ -273,6 +284,14 @@ mod tests {
              To do: start the host, or its node; if it is gone for good, run `bellwether forget db-1`\nTo acknowledge: bellwether ack 9f86"
         );
         assert!(told(Event::Resolve).starts_with("🟢 OVER (was: Node db-1 is down)\nBegan 1970"));
+    }
+
+    #[test]
+    fn the_tags_of_a_host_are_apart_from_the_output() {
+        let context = json!({"status": "unhealthy", "output": "exit code 2", "tags": {"env": "live", "role": "db"}});
+        let told = page(Event::Trigger, "service_health_failure:backup", "it fails", &context);
+        let expected = "\nDetails: output: exit code 2\nTags: env=live, role=db\nTo do: ";
+        assert!(told.contains(expected), "{told}");
     }
 
     #[test]

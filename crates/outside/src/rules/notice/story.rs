@@ -18,15 +18,15 @@ pub(crate) fn with_stories(notices: &[Notice], urls: &[(NodeId, String)]) -> Vec
 }
 
 fn link(incident: &Incident, urls: &[(NodeId, String)]) -> Option<String> {
-    let failing = incident.failing_nodes();
+    let (failing, lead) = (incident.failing_nodes(), incident.lead());
     // A host in trouble may be gone when somebody follows the link. Of the other nodes, all senders take the first, since a
     // browser signs in at each node separately.
     let (_, url) = urls.iter().min_by_key(|(node, _)| failing.contains(&node.as_str()))?;
-    let host = encoded(failing.first().copied().unwrap_or(&incident.node));
+    let host = encoded(&lead.host);
     let story = format!("{url}/dashboard#story?host={host}");
     Some(match incident.key.starts_with(TEST_KEY) {
         true => story,
-        false => format!("{story}&alert={}", encoded(incident.alert_id())),
+        false => format!("{story}&alert={}", encoded(&lead.alert_id)),
     })
 }
 
@@ -41,14 +41,16 @@ fn encoded(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use bellwether::alerts::AlertState;
     use bellwether_config::endpoint::Routed;
-    use bellwether_message::Timestamp;
+    use bellwether_message::{Severity, Timestamp};
     use serde_json::json;
 
     use super::*;
-    use crate::rules::incident::Event;
+    use crate::rules::incident::tests::{RULE, affected, alert};
+    use crate::rules::incident::{Event, due};
     use crate::rules::notice::tests::notice;
-    use crate::rules::notice::{Rate, Request};
+    use crate::rules::notice::{Rate, Request, page};
 
     const LINK: &str = "https://web/dashboard#story?host=db-1&alert=9f86";
 
@@ -68,6 +70,23 @@ mod tests {
         assert_eq!(
             link(&incident, &urls(&["db-1"])).unwrap(),
             "https://db-1/dashboard#story?host=db-1&alert=a%26b%5F%3C%40%C3%A4%0A"
+        );
+    }
+
+    #[test]
+    fn an_update_links_to_the_story_of_its_further_host() {
+        let mut shop = alert("1", Severity::Error, AlertState::Open);
+        shop.key = "service_health_failure:shop".to_owned();
+        let known = [due(std::slice::from_ref(&shop), &[], RULE).remove(0).incident];
+        shop.nodes.push(affected("db-2", false));
+        let mut update = Notice::new(Event::Trigger, known[0].clone());
+        let further = json!({"$bw:failing": ["db-1", "db-2"], "$bw:updated": true});
+        update.incident.context.extend(further.as_object().unwrap().clone());
+        let sent = with_stories(&[update.with_lead(&known, |_| vec![shop.clone()])], &urls(&["web"]));
+        let text = page::text(&sent, 2000, str::to_owned);
+        assert!(
+            text.ends_with("\nStory: https://web/dashboard#story?host=db-2&alert=1"),
+            "{text}"
         );
     }
 

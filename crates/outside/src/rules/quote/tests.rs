@@ -67,7 +67,7 @@ fn an_alert_names_the_services_whose_logs_explain_it() {
 }
 
 #[test]
-fn a_traceback_is_quoted_without_frames_and_a_job_with_its_last_line() {
+fn a_traceback_is_quoted_without_frames_and_a_job_with_its_last_lines() {
     for (text, of_service, of_job) in [
         (
             PYTHON,
@@ -85,7 +85,11 @@ fn a_traceback_is_quoted_without_frames_and_a_job_with_its_last_line() {
             "thread 'main' panicked at a.rs:2:5:|no price",
             "no price|note: run with `RUST_BACKTRACE=1`",
         ),
-        ("dumping\nretrying\nno space", "dumping|retrying", "no space"),
+        (
+            "dumping\nretrying\nno space\n\nexiting\nexiting",
+            "dumping|retrying",
+            "retrying|no space|exiting",
+        ),
         ("  indented", "indented", "indented"),
     ] {
         let lines = Vec::from_iter(text.lines());
