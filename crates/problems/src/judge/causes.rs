@@ -5,7 +5,7 @@ use std::iter::successors;
 
 use bellwether_message::{NodeId, Severity};
 
-use crate::{Check, Facts, Judged, Kind};
+use crate::{About, Check, Facts, Judged, Kind};
 
 /// A longer chain of causes is a circle, which the alerts of programs can form.
 const MAX_CHAIN: usize = 8;
@@ -77,8 +77,15 @@ fn unreached(facts: &Facts, problems: &[Judged]) -> BTreeMap<NodeId, String> {
 
 /// The loss that explains a problem, if all its nodes are unreached.
 fn loss(problem: &Judged, unreached: &BTreeMap<NodeId, String>) -> Option<String> {
-    let can_follow = problem.kind == Kind::NodeFailure || problem.kind.row().explained_by.contains(&Kind::NodeFailure);
-    let follows = can_follow && problem.nodes.iter().all(|node| unreached.contains_key(node));
+    let row = problem.kind.row();
+    let can_follow = problem.kind == Kind::NodeFailure || row.explained_by.contains(&Kind::NodeFailure);
+    // What has failed on a host that is dead now is not over, but nobody can mend it before the host is back.
+    let is_local = matches!(row.about, About::OwnNode | About::Client);
+    let explains = |node: &NodeId| {
+        let cause = unreached.get(node);
+        cause.is_some_and(|cause| can_follow || (is_local && *cause == Kind::NodeFailure.key(node.as_str())))
+    };
+    let follows = problem.nodes.iter().all(explains);
     unreached.get(problem.nodes.first()?).filter(|_| follows).cloned()
 }
 

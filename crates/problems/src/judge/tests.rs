@@ -212,6 +212,31 @@ fn a_failed_unit_is_part_of_its_failing_service_on_the_same_host() {
 }
 
 #[test]
+fn what_has_failed_only_on_a_dead_host_is_part_of_its_loss() {
+    let with_failures = |mut facts: Facts| {
+        let of_shop = json!({"context": {"status": "unhealthy"}});
+        alert(&mut facts, "service_health_failure:shop", &of_shop);
+        let of_mail = json!({"context": {"status": "unhealthy"}, "nodes": [{"node": "c"}, {"node": "b"}]});
+        alert(&mut facts, "service_health_failure:mail", &of_mail);
+        let of_unit = json!({"severity": "warning", "reporter": "c", "context": {"unit": "mail.service"}});
+        alert(&mut facts, "unit_failing:c:mail.service", &of_unit);
+        alert(&mut facts, "payout", &json!({}));
+        let problems = judge(&facts).problems.into_iter();
+        let following = problems.filter_map(|problem| Some(format!("{} < {}", problem.key, problem.follows?)));
+        Vec::from_iter(following).join(", ")
+    };
+    assert_eq!(
+        with_failures(without_c(LifeState::Down, &["a", "b"])),
+        "service_health_failure:shop < node_failure:c, unit_failing:c:mail.service < node_failure:c"
+    );
+    // Others still reach the host.
+    assert_eq!(
+        with_failures(without_c(LifeState::Down, &["a"])),
+        "unit_failing:c:mail.service < service_health_failure:mail"
+    );
+}
+
+#[test]
 fn a_problem_hides_neither_in_a_circle_nor_behind_a_note() {
     let mut facts = mesh();
     alert(&mut facts, "note", &json!({"severity": "info"}));

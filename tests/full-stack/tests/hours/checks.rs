@@ -228,9 +228,16 @@ fn check_shown(host: usize, shown: &[Shown], truth: &Truth) -> Result<(), String
         return knows.then_some(()).ok_or(format!("{what} lack its own cut"));
     }
     let is_real = |key: &String| real.iter().any(|(name, _)| *name == name_of(key));
+    // A service that has failed only on lost hosts is a part of their loss, and still has to be shown.
+    let running = truth
+        .failing
+        .iter()
+        .filter(|(_, host)| truth.connected().contains(host));
+    let names = |(service, _): &(&'static str, usize)| Trouble::Service(service).name();
+    let on_lost = &BTreeSet::from_iter(truth.failing.iter().map(names)) - &BTreeSet::from_iter(running.map(names));
     let causes = shown
         .iter()
-        .filter(|problem| !problem.follows.as_ref().is_some_and(is_real));
+        .filter(|problem| on_lost.contains(&name_of(&problem.key)) || !problem.follows.as_ref().is_some_and(is_real));
     let mut causes = BTreeSet::from_iter(causes.map(|problem| (name_of(&problem.key), problem.is_acknowledged)));
     if acknowledged_at(Trouble::Payout).is_some_and(|minute| truth.minute > minute + SURELY_LISTED_MINUTES) {
         for problems in [&mut real, &mut causes] {
