@@ -62,6 +62,9 @@ pub fn judge(facts: &Facts) -> Judgement {
             .and_then(|life| life.since)
             .or(absent.since);
     }
+    for problem in problems.iter_mut().filter(|problem| problem.kind.has_parts()) {
+        problem.since = services::since(facts, problem);
+    }
     causes::mark(facts, &mut problems);
     if is_planted(Planted::AcknowledgedLossIsWell) {
         let is_in_roster = |problem: &Judged| problem.nodes.iter().any(|node| facts.member(node).is_some());

@@ -1,11 +1,11 @@
 //! The health that programs report: of services, and of named subscriptions.
 
-use bellwether_message::Severity;
 use bellwether_message::views::{Service, ServiceHost, ServiceStatus};
+use bellwether_message::{Severity, Timestamp};
 use serde_json::json;
 
 use crate::words::shortened;
-use crate::{Check, Facts, Kind, Problem};
+use crate::{Check, Facts, Judged, Kind, Problem};
 
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     for service in &facts.lists.services.services {
@@ -52,6 +52,23 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
             );
         }
     }
+}
+
+/// When the problem of a service began on the hosts that it names. Its alert may have begun on another host.
+pub(super) fn since(facts: &Facts, problem: &Judged) -> Option<Timestamp> {
+    let is_named = |host: &str| problem.nodes.iter().any(|node| node.as_str() == host);
+    let mut alerts = facts.lists.alerts.iter();
+    let alert = alerts.find(|alert| problem.alert_id.as_ref() == Some(&alert.alert_id));
+    if alert.is_none_or(|alert| alert.nodes.iter().all(|host| is_named(&host.node))) {
+        return problem.since;
+    }
+    let mut services = facts.lists.services.services.iter();
+    let hosts = services
+        .find(|service| service.service == problem.subject)?
+        .hosts
+        .iter();
+    let unwell = hosts.filter(|host| host.status != ServiceStatus::Healthy && is_named(host.reporting_node.as_str()));
+    unwell.filter_map(|host| host.since).min()
 }
 
 fn unwell(service: &Service) -> Option<Problem> {

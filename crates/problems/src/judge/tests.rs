@@ -463,6 +463,28 @@ fn a_host_in_its_grace_period_is_not_marked_by_the_silence_of_another_host() {
 }
 
 #[test]
+fn a_service_does_not_fail_since_the_failure_of_a_host_that_is_not_named() {
+    let raised = NOW.before(std::time::Duration::from_secs(600));
+    for (alerted, since) in [
+        (json!([{"node": "b"}]), raised),
+        (json!([{"node": "c"}, {"node": "b"}]), NOW),
+        (json!([{"node": "c", "recovered": true}, {"node": "b"}]), NOW),
+    ] {
+        let mut facts = mesh();
+        let mut host = ServiceHost::unknown("b".into(), id("b"), "t".into());
+        (host.status, host.since, host.last_report) = (ServiceStatus::Unhealthy, Some(NOW), Some(NOW));
+        facts
+            .lists
+            .services
+            .services
+            .extend(Service::of("web".into(), vec![host]));
+        let fields = json!({"context": {"status": "unhealthy"}, "nodes": alerted, "raised_at": raised});
+        alert(&mut facts, "service_health_failure:web", &fields);
+        assert_eq!(judge(&facts).problems[0].since, Some(since), "{alerted}");
+    }
+}
+
+#[test]
 fn an_on_call_service_that_keeps_failing_is_shown_before_its_alert() {
     let ago = |seconds| NOW.before(std::time::Duration::from_secs(seconds));
     for (first, last, problems) in [(10, 1, ""), (40, 5, "endpoint_failing:pager warning"), (400, 300, "")] {
