@@ -137,15 +137,17 @@ async fn the_update_and_the_repeated_page_are_about_the_host_that_has_failed_las
     program
         .broadcast_alert("service_health_failure", "error", "it fails", context)
         .unwrap();
-    sleep(Duration::from_mins(6)).await;
+    sleep(Duration::from_mins(4)).await;
+    log(&node, "shop:error", "disk is full");
+    sleep(Duration::from_mins(2)).await;
     let (chat, plain) = (texts(&network, "chat", "/text"), texts(&network, "plain", "/text"));
     assert_eq!(chat.len(), 3, "{chat:?}");
     assert!(
         chat[0].contains("--host=dead ") && chat[1].starts_with("🟠 UPDATE"),
         "{chat:?}"
     );
-    for text in &chat[1..] {
-        for part in ["output: status 503\nLog of a at ", ": pool is empty\n", "--host=a "] {
+    for (text, error) in chat[1..].iter().zip([": pool is empty\n", ": disk is full\n"]) {
+        for part in ["output: status 503\nLog of a at ", error, "--host=a "] {
             assert!(text.contains(part), "{text}");
         }
     }
