@@ -52,6 +52,52 @@ try {
   await isOnFirstScreen('#story-series figure', /^Disks/);
   await shows('#story-alerts .badge[data-state=over]', /was error/);
 
+  await shows('#story-moment-title', /likeliest cause first/);
+
+  // The node counts the second alert as a repetition of the first. An hour after their end, it lists neither.
+  const again = { alert_id: 'again', alert_type: 'shop_fails', severity: 'error', title: 'fails again', context: { service: 'shop' } };
+  await log('shop', 'error', 'the till is empty');
+  await publish(b, 'alerts', 'system_alerts', again, { query: '?event=system_alert' });
+  await until('a knows the repetition', async () => (await fetch(`${a}/v1/alerts/again`)).ok);
+  await visit('story?host=b&alert=again');
+  await shows('#story-alerts', /shop_fails[^]*not acknowledged/);
+  await send('POST', `${a}/v1/alerts/again/acknowledge`, { by: 'ann', resolution: 'mended' });
+  for (const ending of [/; over$/m, /; over or expired$/m]) {
+    await visit('story?host=b&alert=again');
+    await isOnFirstScreen('#story-before tr', /the till is empty/);
+    await shows('#story-alerts', /was error\s+fails again/);
+    await shows('#story-alerts', ending);
+    await page.route('**/v1/alerts/again', (route) => route.fulfill({ status: 404, json: { error: 'unknown', reason: 'unknown_alert' } }));
+  }
+  await visit('story?host=b&alert=never');
+  await shows('#story-link-note', /^The alert of this link was not found/);
+
+  // A story has no time, limit or missing answer of another host. It has the time of the first page, and not of the reminder.
+  const nodes = ['c', 'b'].map((node) => ({ node, title: `fails on ${node}`, recovered: false }));
+  const notifications = [11, 22].map((second) => ({ recipient: 'duty', notice: 'trigger', status: 'sent', nodes: ['b'], timestamp: `2026-01-01T00:00:${second}Z` }));
+  const errors = (service, value) => ({ name: 'bellwether.log_errors', component: '', host: 'b', reporting_node: 'b', labels: { service }, unit: '', min: [value], mean: [value], max: [value] });
+  const answers = {
+    alerts: [{ ...shop, state: 'open', node: 'c', nodes, notifications }],
+    thresholds: ['shop', 'mailer'].map((id) => ({ id, metric_name: 'bellwether.log_errors', labels: { service: id }, kind: 'max', critical: 0, enabled: true, scope: 'mesh' })),
+    series: { series: [errors('shop', 0), errors('mailer', 2)], now: new Date(), from: new Date(Date.now() - 60_000), step_s: 60, missing: ['c'], too_old: [] },
+  };
+  const isAnswered = (url) => Object.hasOwn(answers, url.pathname.slice('/v1/'.length));
+  await page.route(isAnswered, (route) => route.fulfill({ json: answers[new URL(route.request().url()).pathname.slice('/v1/'.length)] }));
+  await visit('story?host=b&since=1h');
+  await shows('#story-alerts', /one alert for 2 hosts; duty was told of the alert at [^;]*:11;/);
+  await shows('#story-series', /critical above 0 \(mailer\)/);
+  assert.doesNotMatch(await text(page, '#story-series'), /\(shop\)/);
+  assert.equal(await text(page, '#story-plots-note'), '');
+
+  // Silencing a dead host leaves its service loud on other hosts.
+  const lost = { kind: 'node_failure', subject: 'c', key: 'node_failure:c', severity: 'critical', check: 'members', words: 'c is down', remedy: 'act', nodes: ['c'], since: null };
+  answers.problems = { problems: [lost, { ...lost, kind: 'service_health_failure', key: shop.key, alert_id: shop.alert_id, follows: lost.key }], members: { up: 2, all: 3 } };
+  nodes[1].recovered = true;
+  await visit('overview');
+  await page.locator('#findings').getByRole('button', { name: 'Silence' }).click();
+  assert.equal(await page.inputValue('#silence-hosts'), 'c');
+  await page.unroute(isAnswered);
+
   await visit('logs?text=request%20255');
   await page.locator('#logs-table [data-label=Text]').click();
   await isOnFirstScreen('#story-before [aria-selected]', /request 255/);
@@ -70,7 +116,7 @@ try {
   await page.getByRole('button', { name: 'Alerts' }).click();
   await page.getByLabel('include cleared alerts').check();
   await shows('#alerts-list [data-alert=cleared] .badge[data-state=over]', /was error/);
-  watch.expectClean();
+  watch.expectClean(/status of 404.*v1\/alerts\//);
 } finally {
   await browser.close();
 }

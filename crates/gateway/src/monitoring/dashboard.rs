@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 57] = files![
+const FILES: [File; 58] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -83,6 +83,7 @@ const FILES: [File; 57] = files![
     "plot.js": SCRIPT,
     "processes.js": SCRIPT,
     "publish_form.js": SCRIPT,
+    "recall.js": SCRIPT,
     "selection_form.js": SCRIPT,
     "series.js": SCRIPT,
     "services.js": SCRIPT,

@@ -38,14 +38,18 @@ export class Actions {
     const silence = make('button', { type: 'button', 'data-needs': 'silence' }, 'Silence…');
     return {
       element: make('span', { class: 'buttons' }, acknowledge, silence),
-      /** @param {Alert[]} alerts */
-      update: (alerts) => {
+      /**
+       * @param {Alert[]} alerts
+       * @param {boolean} isOnlyOnTheirHosts whether a silence must leave out hosts that get one of these alerts later
+       */
+      update: (alerts, isOnlyOnTheirHosts = false) => {
         const open = alerts.filter(({ state }) => state === 'open');
         const loud = alerts.filter((alert) => alert.state !== 'cleared' && !isSilenced(alert));
         setHidden(acknowledge, open.length === 0);
         setHidden(silence, loud.length === 0);
         acknowledge.onclick = () => this.#ask(open);
-        silence.onclick = () => this.#silences.ask({ keys: loud.map(({ key }) => key) });
+        const hosts = isOnlyOnTheirHosts ? [...new Set(loud.flatMap(({ nodes }) => nodes.filter(({ recovered }) => !recovered).map(({ node }) => node)))] : [];
+        silence.onclick = () => this.#silences.ask({ hosts, keys: loud.map(({ key }) => key) });
       },
     };
   }

@@ -15,7 +15,8 @@ import { getJson, messageOf } from './node.js';
  *   node: string, reporter?: string, raised_at: string, last_seen: string, count: number, context: Record<string, unknown>,
  *   nodes: {node: string, title: string, recovered: boolean, context?: Record<string, unknown>}[],
  *   acknowledged_by: string | null, ack_note: string | null,
- *   resolution: string | null, silenced?: Record<string, string>, notifications?: Notification[]}} Alert
+ *   resolution: string | null, silenced?: Record<string, string>, notifications?: Notification[], ending?: string}} Alert
+ *   only an alert that was found in the history has an `ending`
  */
 
 /** Any more are only counted. */

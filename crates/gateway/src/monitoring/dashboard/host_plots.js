@@ -6,7 +6,7 @@ import { byId, make, setHidden, setText } from './dom.js';
 import { amount, count } from './format.js';
 import { messageOf } from './node.js';
 import { Plot } from './plot.js';
-import { CPU, MEMORY, getTrends, isOfBus, labelOf, namesOf, plotOf, titleOf } from './trends.js';
+import { CPU, LOG_ERRORS, MEMORY, getTrends, isOfBus, labelOf, namesOf, plotOf, titleOf } from './trends.js';
 
 /**
  * @import {Trends} from './trends.js'
@@ -46,7 +46,7 @@ export class HostPlots {
     this.clear();
     const request = this.#requests;
     try {
-      const trends = await getTrends({ hosts: host, since, until });
+      const trends = await getTrends({ hosts: host, since, until }, host);
       if (request === this.#requests) this.#trends = trends;
       this.#draw();
     } catch (err) {
@@ -83,7 +83,9 @@ export class HostPlots {
  * @param {Wanted} wanted
  */
 function createFigure(trends, name, { since, until, marks, first }) {
-  const { curves, limits, unit } = plotOf(trends, name);
+  const { curves, limits: all, unit } = plotOf(trends, name);
+  // Every host counts zero errors for a service that a threshold selects, even a host without that service.
+  const limits = all.filter(({ words }) => name !== LOG_ERRORS || curves.some((curve) => curve.highest > 0 && curve.limits.some((limit) => limit.words === words)));
   const plot = new Plot();
   plot.draw({ since, until, marks, curves: curves.slice(0, MAX_CURVES), limits, unit });
   const title = make('a', { href: linkTo('metrics', { name, since, until }), title: 'Compare with other hosts' }, titleOf(name));

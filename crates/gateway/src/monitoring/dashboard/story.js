@@ -9,8 +9,9 @@ import { HostPlots } from './host_plots.js';
 import { createLine, showLines } from './lines.js';
 import { drawLoad } from './load_plot.js';
 import { contextOf, linesBefore, momentOf } from './moment.js';
-import { getJson } from './node.js';
+import { getJson, messageOf } from './node.js';
 import { Past, alertsPart, storyParts } from './past.js';
+import { recall } from './recall.js';
 import { SelectionForm } from './selection_form.js';
 import { alertReader, toldWords } from './timeline.js';
 import { LOG_ERRORS } from './trends.js';
@@ -29,6 +30,8 @@ export class Story {
   #selection = null;
   /** @type {Past | null} */
   #past = null;
+  /** @type {{id: string, host: string, alert: Alert} | null} the alert of the last link that the node did not list */
+  #recalled = null;
   #form = new SelectionForm('story');
   #plots = new HostPlots();
   #hostNames = new Children(byId('story-hosts'), (/** @type {string} */ value) => ({ element: make('option', { value }), update() {} }));
@@ -60,7 +63,9 @@ export class Story {
     this.#form.fill(selection);
     this.#plots.clear();
     draw();
+    showLinkNote('');
     await this.#alerts.load();
+    await this.#recall(selection);
     if (given.since) {
       await past.load(storyParts(selection, this.#momentOf(selection), new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
     } else {
@@ -84,7 +89,7 @@ export class Story {
     setText(byId('story-state'), life ? `${life.state}${since}` : this.#mesh.lives.size > 0 ? 'not in the list of members' : '');
     setAttribute(byId('story-state'), 'class', life?.state === 'down' ? 'error' : 'muted');
     const isChosen = (/** @type {Alert} */ alert) => alert.alert_id === chosen;
-    const alerts = this.#alerts.known.filter((alert) => (isAbout(alert, host) && alert.state !== 'cleared') || isChosen(alert));
+    const alerts = this.#known().filter((alert) => (isAbout(alert, host) && alert.state !== 'cleared') || isChosen(alert));
     const shown = alerts.filter((alert, index) => index < MAX_ALERTS || isChosen(alert));
     // At a moment, other alerts must not push its cause off the first screen.
     const isOnTop = (/** @type {Alert} */ alert) => !this.#selection?.at || isChosen(alert);
@@ -95,9 +100,32 @@ export class Story {
     this.#hostNames.show([...this.#mesh.lives.keys()], (name) => name);
   }
 
+  /** The listed alerts, and the alert of the link. */
+  #known() {
+    const [{ known }, alert] = [this.#alerts, this.#recalled?.alert];
+    return alert && !known.some(({ alert_id: id }) => id === alert.alert_id) ? [...known, alert] : known;
+  }
+
+  /**
+   * Looks for the alert of an address if it is not listed, and says so if that fails.
+   * @param {Selection} selection
+   */
+  async #recall(selection) {
+    const { host, alert: id } = selection;
+    if (this.#selection !== selection || (this.#recalled?.id === id && this.#recalled?.host === host)) return;
+    this.#recalled = null;
+    if (!id || this.#alerts.known.some((known) => known.alert_id === id || known.key === id)) return;
+    showLinkNote('Looking for the alert of this link…');
+    const found = await recall(id, host).catch(messageOf);
+    if (this.#selection !== selection) return;
+    showLinkNote(typeof found === 'string' ? `The alert of this link was not found: ${found}` : '');
+    if (typeof found !== 'string') this.#recalled = { id, host, alert: found };
+    this.show();
+  }
+
   /** @param {Selection} selection */
   #momentOf(selection) {
-    return momentOf(selection, this.#alerts.known.find(({ alert_id: id }) => id === selection.alert));
+    return momentOf(selection, this.#known().find(({ alert_id: id }) => id === selection.alert));
   }
 
   /** @param {string} host */
@@ -111,7 +139,7 @@ export class Story {
    */
   async #defaultsOf(selection) {
     const { host, alert: id } = selection;
-    const alert = this.#alerts.known.find((known) => known.alert_id === id || known.key === id);
+    const alert = this.#recalled?.alert ?? this.#alerts.known.find((known) => known.alert_id === id || known.key === id);
     if (alert) {
       const at = await raisedAt(alert, host);
       return { alert: alert.alert_id, at, ...periodAround(at) };
@@ -144,6 +172,12 @@ export class Story {
   }
 }
 
+/** @param {string} words */
+function showLinkNote(words) {
+  setText(byId('story-link-note'), words);
+  setHidden(byId('story-link-note'), words === '');
+}
+
 /**
  * When a host has got an alert. If several hosts have the alert, only their messages tell that.
  * @param {Alert} alert
@@ -168,7 +202,7 @@ function showMoment(moment, past, selection) {
   setAttribute(byId('story-plots'), 'data-plot-leads', Boolean(moment?.series) && moment?.series !== LOG_ERRORS);
   if (moment === null) return;
   const lines = linesBefore(past.lines, moment);
-  setText(byId('story-moment-title'), `Logged up to ${clock(moment.at)}`);
+  setText(byId('story-moment-title'), `Logged up to ${clock(moment.at)}, likeliest cause first`);
   bodyOf('story-before').replaceChildren(...lines.map((line) => createLine('story', line, selection)));
   setText(byId('story-moment-note'), lines.length > 0 ? '' : past.isLoading ? 'Loading…' : `No error or warning was found. ${past.missing().join(' ')}`);
   setAttribute(byId('story-later'), 'href', linkTo('story', { ...selection, at: null }));
@@ -191,16 +225,20 @@ function createAlert(actions) {
     update(alert) {
       const { host, notifications = [], context } = alert;
       const pages = notifications.filter(({ notice, nodes }) => ['trigger', 'update'].includes(notice) && nodes.includes(host));
-      const latest = [...new Map(pages.map((page) => [page.recipient, page])).values()];
+      // For each recipient the first page that was sent, or else the last attempt.
+      const sent = pages.filter(({ status }) => status === 'sent').reverse();
+      const telling = [...new Map([...pages, ...sent].map((page) => [page.recipient, page])).values()];
       const untold = context?.paged_as ? `part of the alert ${context.paged_as}` : 'no page is on record';
-      const told = list(latest.map((page) => `${toldWords(page)} at ${clock(page.timestamp)}`)) || untold;
+      const told = list(telling.map((page) => `${toldWords(page)} at ${clock(page.timestamp)}`)) || untold;
       const isOver = alert.state === 'cleared' || alert.nodes?.some(({ node, recovered }) => node === host && recovered);
       const taken = alert.acknowledged_by ? `acknowledged by ${alert.acknowledged_by}` : 'not acknowledged';
       badge.update(...alertLook(alert.severity, isOver));
       setText(output, contextOf(alert, host).output ?? '');
       buttons.update([alert]);
       setText(title, alert.nodes.find(({ node }) => node === host && host !== alert.node)?.title ?? alert.title);
-      setText(facts, `raised at ${clock(alert.raised_at)}; ${told}; ${isOver ? 'over' : taken}${Object.hasOwn(alert.silenced ?? {}, host) ? '; silenced' : ''}`);
+      // The list has only the time of the host that has failed first.
+      const raised = alert.nodes.length > 1 ? `one alert for ${plural(alert.nodes.length, 'host')}` : `raised at ${clock(alert.raised_at)}`;
+      setText(facts, `${raised}; ${told}; ${isOver ? alert.ending ?? 'over' : taken}${Object.hasOwn(alert.silenced ?? {}, host) ? '; silenced' : ''}`);
     },
   };
 }

@@ -72,9 +72,10 @@ export const getSeries = (query) => getJson(`v1/series?${queryOf(query)}`);
 /**
  * The courses of some series in a period, with the thresholds that this node knows.
  * @param {import('./address.js').Query} query
+ * @param {string} [host] the only host that is asked for; other nodes that do not answer matter only if it has reported to them
  * @returns {Promise<Trends>}
  */
-export async function getTrends(query) {
+export async function getTrends(query, host) {
   /** @type {string[]} */
   const notes = [];
   const thresholds = Promise.all([getJson('v1/thresholds?status=true'), getJson('v1/members')]).catch((err) => {
@@ -84,7 +85,8 @@ export async function getTrends(query) {
   const answer = await getSeries({ ...query, points: String(MAX_POINTS) });
   /** @type {[Threshold[], import('./snapshots.js').Member[]]} */
   const [known, members] = (await thresholds) ?? [[], []];
-  if (answer.missing.length > 0) notes.push(`No answer from ${list(answer.missing)}: only values that other hosts have copied are shown.`);
+  const missing = answer.missing.filter((node) => !host || node === host || answer.series.some((series) => series.reporting_node === node));
+  if (missing.length > 0) notes.push(`No answer from ${list(missing)}: only values that other hosts have copied are shown.`);
   if (answer.too_old.length > 0) notes.push(`The version of ${list(answer.too_old)} keeps no series.`);
   if (answer.withheld) notes.push('Series that you may not see are left out.');
   if (answer.truncated) notes.push('There are too many series to show all.');

@@ -136,8 +136,9 @@ function createFinding(actions) {
       setText(time, since);
       if (remedy !== finding.note) note.replaceChildren(...withCommands(finding.note));
       remedy = finding.note;
-      buttons.update(alerts);
       const following = finding.causes.flatMap((cause) => cause.slice(1));
+      // The alert of a service has one key for all hosts. Silencing a dead host must not silence its services on living hosts.
+      buttons.update(alerts, following.some(({ kind }) => kind === 'service_health_failure' || kind === 'service_degraded'));
       setHidden(details, following.length === 0);
       setText(summary, `Part of this problem: ${following[0]?.words}${following.length > 1 ? ` (and ${count(following.length - 1)} more)` : ''}`);
       partRows.show(following, (problem) => `${problem.key} ${problem.words} ${problem.remedy} ${problem.alert_id}`);
