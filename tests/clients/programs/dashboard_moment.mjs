@@ -30,7 +30,8 @@ try {
   };
   const isOnFirstScreen = async (selector, words) => {
     await page.locator('#story-series figure').first().waitFor();
-    const { y, height } = await page.locator(selector).filter({ hasText: words }).first().boundingBox();
+    // An element has no box in the moment in which the page replaces it.
+    const { y, height } = await until(`${words} is shown`, () => page.locator(selector).filter({ hasText: words }).first().boundingBox());
     assert.ok(y + height <= page.viewportSize().height, `${words} ends at ${y + height}`);
   };
   for (const [width, height] of [[390, 664], [1366, 768]]) {
