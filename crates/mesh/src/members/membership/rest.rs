@@ -47,7 +47,7 @@ struct Peer {
     heartbeat: u64,
     /// Rounds since the heartbeat has risen.
     silent_for: u32,
-    /// Whether the next round of silence does not count.
+    /// Whether it is asked a round later. It is missed no later, since a dead node has to be down within three seconds.
     has_grace: bool,
     is_missed: bool,
 }
@@ -108,7 +108,9 @@ impl Rest {
         };
         let is_turn = self.is_resting() && (self.calm_for < REST_AFTER.1 || self.calm_for.is_multiple_of(2));
         let hub = self.hub().filter(|_| is_turn);
-        let is_due = |(id, peer): &(&ChitchatId, &Peer)| hub == Some(*id) || peer.silent_for >= ASKED_AFTER;
+        let is_due = |(id, peer): &(&ChitchatId, &Peer)| {
+            hub == Some(*id) || peer.silent_for >= ASKED_AFTER + u32::from(peer.has_grace)
+        };
         let due = self.peers.iter().filter(is_due).take(MAX_NODES);
         due.map(|(id, _)| id.gossip_advertise_addr).collect()
     }
@@ -131,8 +133,10 @@ impl Rest {
             let is_silent = std::mem::replace(&mut peer.heartbeat, *heartbeat) == *heartbeat;
             // Once the mesh has grown large, heartbeats are rare without a reason.
             let counts = is_counting && (live.len() < MAX_NODES || peer.is_missed);
-            let had_grace = std::mem::replace(&mut peer.has_grace, was_asked && !is_silent);
-            peer.silent_for = if is_silent && counts && !had_grace {
+            if !is_silent {
+                peer.has_grace = was_asked;
+            }
+            peer.silent_for = if is_silent && counts {
                 peer.silent_for.saturating_add(1)
             } else {
                 0
@@ -209,6 +213,17 @@ mod tests {
         assert!(view.rest.is_resting() && view.rest.missed().is_empty());
         view.contacts(1, &[0]);
         assert_eq!((view.rest.is_resting(), view.rest.missed()), (false, [id(0)].into()));
+    }
+
+    #[test]
+    fn a_node_that_was_asked_asks_a_round_later_but_misses_in_time() {
+        let mut view = View::after_calm(3, 8);
+        view.rest.on_asked();
+        view.contacts(1, &[]);
+        assert!(!view.contacts(ASKED_AFTER, &[5]).contains(&5));
+        assert!(view.contacts(1, &[5]).contains(&5));
+        view.contacts(MISSED_AFTER.1 - ASKED_AFTER - 1, &[5]);
+        assert_eq!(view.rest.missed(), [id(5)].into());
     }
 
     #[test]
