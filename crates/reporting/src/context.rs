@@ -24,6 +24,7 @@ use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Tim
 use bellwether_store::{DiskHealth, StateFile};
 use serde::Serialize;
 use serde_json::Value;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 pub use self::instance_info::InstanceInfo;
@@ -50,6 +51,7 @@ pub(crate) struct Context {
     pub(crate) data_dir: PathBuf,
     /// Watches the writes to the files in the data directory.
     pub(crate) disk_health: DiskHealth,
+    pub(crate) file_work: FileWork,
     pub(crate) started: Instant,
     pub(crate) integration: IntegrationState,
     pub(crate) standing: Standing,
@@ -59,6 +61,22 @@ pub(crate) struct Context {
     pub(crate) spans: Option<Arc<dyn PublishObserver>>,
     /// Weak, because the parts have this context.
     pub(crate) parts: Weak<dyn AllParts>,
+}
+
+/// Where the files of the data directory are read and written.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FileWork {
+    /// False in a simulation. Another thread would end at no fixed place there, so a seed would not repeat its run.
+    pub(crate) on_thread: bool,
+}
+
+impl FileWork {
+    pub(crate) fn spawn<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+        match self.on_thread {
+            true => spawn_blocking(work),
+            false => tokio::spawn(async { work() }),
+        }
+    }
 }
 
 /// What publishing needs of the parts that are built on it.

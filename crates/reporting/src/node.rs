@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::alerts::silences::{self, Records};
 use crate::alerts::{self, AlertsPart, AlertsState};
-use crate::context::{AllParts, Context, IntegrationState, Part, Standing};
+use crate::context::{AllParts, Context, FileWork, IntegrationState, Part, Standing};
 use crate::emitters::{EmitterPools, EmittersPart};
 use crate::log_bridge::{self, LogEntries, LogsPart, LogsState, PublishedFilters};
 use crate::metrics::{self, Metrics, MetricsPart};
@@ -79,6 +79,9 @@ impl ReportingNode {
                 version: config.version,
                 data_dir: data_dir.to_owned(),
                 disk_health: disk_health.clone(),
+                file_work: FileWork {
+                    on_thread: disk.may_block(),
+                },
                 started: Instant::now(),
                 integration: IntegrationState::new(settings.clone()),
                 standing: Standing::default(),

@@ -47,6 +47,7 @@ mod webhooks;
 #[path = "fleet/zones.rs"]
 mod zones;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bellwether::streams::{Append, Expect, StreamName, StreamSettings};
@@ -55,9 +56,30 @@ use bellwether::{Delivery, Draft, Instance, MemberState, Node, Pattern, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::Hosts;
 use bellwether_full_stack::rng::Rng;
+use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::hosts::{Fleet, HEALED_WITHIN, Machine, SIX_MINUTES, id, next_text, number, seed};
+
+/// A thread would end at another place in each run, so a seed that passes here could fail on a busy machine.
+#[test]
+fn a_fleet_starts_no_thread() {
+    static THREADS: AtomicUsize = AtomicUsize::new(0);
+    let mut runtime = Builder::new_current_thread();
+    runtime.enable_all().start_paused(true).on_thread_start(|| {
+        THREADS.fetch_add(1, Ordering::Relaxed);
+    });
+    runtime.build().unwrap().block_on(async {
+        let mut fleet = Fleet::of(&[""; 3]).await;
+        fleet.lose_power(&[3]).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(fleet.node(1).alerts().open().len(), 1);
+        fleet.start(3).await;
+        fleet.is_one_mesh_after("a reboot").await;
+        fleet.stop(1).await;
+    });
+    assert_eq!(THREADS.load(Ordering::Relaxed), 0);
+}
 
 /// The quiet hours of a day are left out: only the wall clocks pass them.
 #[tokio::test(start_paused = true)]

@@ -31,7 +31,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// Returns the task that collects the alerts of the mesh, from when the integration is first enabled. If it is enabled
 /// already, the stored alerts are read before this returns, so that the node's first answer has them.
 pub(crate) fn run(node: AlertsPart) -> impl Future<Output = ()> {
-    let mut file = AlertsFile::new(&node.data_dir, node.disk_health.clone());
+    let mut file = AlertsFile::new(&node.data_dir, node.disk_health.clone(), node.file_work);
     let is_enabled = node.integration.was_enabled();
     if is_enabled {
         node.state.learn(file.read_now());

@@ -9,10 +9,11 @@ use std::time::Duration;
 use bellwether_store::states::ALERTS;
 use bellwether_store::{DiskHealth, StateFile, read_records};
 use serde_json::value::RawValue;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::AlertsState;
+use crate::context::FileWork;
 use crate::context::records::{decode, encode};
 use crate::rules::alert_book::SharedRecord;
 use crate::rules::budget::Budget;
@@ -25,6 +26,7 @@ const WRITING: Budget = Budget::new(Duration::from_millis(10), 0);
 #[derive(Debug)]
 pub(crate) struct AlertsFile {
     file: StateFile,
+    work: FileWork,
     /// Version of the file's content, once this epoch has written it.
     written: Option<u64>,
     /// When the last write began.
@@ -35,9 +37,10 @@ pub(crate) struct AlertsFile {
 }
 
 impl AlertsFile {
-    pub(crate) fn new(data_dir: &Path, disk_health: DiskHealth) -> Self {
+    pub(crate) fn new(data_dir: &Path, disk_health: DiskHealth, work: FileWork) -> Self {
         Self {
             file: StateFile::new(data_dir.join(ALERTS), disk_health),
+            work,
             written: None,
             tried_at: None,
             budget: WRITING,
@@ -48,7 +51,7 @@ impl AlertsFile {
     /// Reads the records of an earlier epoch. Empty if that is not possible.
     pub(crate) async fn read(&self) -> Vec<SharedRecord> {
         let file = self.file.clone();
-        spawn_blocking(move || read(&file)).await.unwrap_or_default()
+        self.work.spawn(move || read(&file)).await.unwrap_or_default()
     }
 
     /// Reads the records of an earlier epoch on this thread, while the node starts.
@@ -72,9 +75,10 @@ impl AlertsFile {
         }
         self.tried_at = Some(Instant::now());
         let (file, records) = (self.file.clone(), state.share());
-        self.writing = Some(spawn_blocking(move || {
-            file.write(&encode(&records)).ok().map(|()| version)
-        }));
+        self.writing = Some(
+            self.work
+                .spawn(move || file.write(&encode(&records)).ok().map(|()| version)),
+        );
     }
 }
 
@@ -120,7 +124,7 @@ mod tests {
         let state = AlertsState::new(&Alerting::default());
         let ended = r#"{"key":"disk_lost:a","end":{"at":{"time_ms":1,"seq":1},"known_since":0}}"#;
         state.learn(vec![serde_json::from_str(ended).unwrap()]);
-        let mut kept = AlertsFile::new(folder.path(), DiskHealth::default());
+        let mut kept = AlertsFile::new(folder.path(), DiskHealth::default(), FileWork { on_thread: true });
         for expected in [0, 1] {
             kept.write_if_changed(&state).await;
             while kept.writing.as_ref().is_some_and(|writing| !writing.is_finished()) {

@@ -13,7 +13,6 @@ use bellwether_problems::{Kind, Problem};
 use bellwether_store::StateFile;
 use bellwether_store::states::MESH;
 use serde_json::json;
-use tokio::task::spawn_blocking;
 
 use super::peers::MAX_LISTED;
 use crate::alerts::named;
@@ -57,7 +56,11 @@ pub(super) async fn run(node: ReportersPart) {
     node.integration.until_enabled().await;
     let file = node.file(MESH);
     let read = file.clone();
-    let stored = spawn_blocking(move || read_identity(&read)).await.unwrap_or_default();
+    let stored = node
+        .file_work
+        .spawn(move || read_identity(&read))
+        .await
+        .unwrap_or_default();
     let mut written = stored.clone();
     *node.state.mesh_identity.lock() = stored;
     let asked = node.clone();
@@ -88,7 +91,10 @@ pub(super) async fn run(node: ReportersPart) {
             written = identity.clone();
             let file = file.clone();
             // The health of the disk reports a failure.
-            let _ = spawn_blocking(move || file.write(&serde_json::to_vec(&identity)?)).await;
+            let _ = node
+                .file_work
+                .spawn(move || file.write(&serde_json::to_vec(&identity)?))
+                .await;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_store::states::SERVICES;
 use bellwether_store::{StateFile, read_records};
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 use crate::context::records::{decode, encode};
 use crate::rules::services::{Card, Entry};
@@ -108,7 +108,8 @@ fn write(node: &ServicesPart) -> JoinHandle<Option<(u64, u64)>> {
         records.push(Record::Card(Card::blank(node.id().clone())));
     }
     let file = node.file(SERVICES);
-    spawn_blocking(move || file.write(&encode(&records)).ok().map(|()| versions))
+    node.file_work
+        .spawn(move || file.write(&encode(&records)).ok().map(|()| versions))
 }
 
 /// Also returns whether the file is there, and undamaged.
