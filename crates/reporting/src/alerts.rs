@@ -399,14 +399,17 @@ impl Alerts {
         self.state().book.lock().unlisted(id_or_key)
     }
 
-    /// Whether an id or key names an alert `node_failure`, whose resolution makes the mesh forget the node. While a member is
-    /// down, an alert that this node does not know may be one.
+    /// Whether an id or key names an alert `node_failure`, whose resolution makes the mesh forget the node. A program's alert
+    /// with the key of a member counts, too. While a member is down, an alert that this node does not know may be one.
     #[doc(hidden)]
     pub fn may_be_node_failure(&self, id_or_key: &str) -> bool {
-        let is_down = |mesh: &Mesh| mesh.lives().iter().any(|member| member.life == Life::Down);
+        let mut members = self.node.mesh().into_iter().flat_map(Mesh::lives);
         match self.one(id_or_key).or_else(|| self.unlisted(id_or_key)) {
-            Some(alert) => Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) == Some(Kind::NodeFailure),
-            None => self.node.mesh().is_some_and(is_down),
+            Some(alert) => {
+                Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) == Some(Kind::NodeFailure)
+                    || members.any(|member| *alert.key == key(NODE_FAILURE, member.node.as_str()))
+            }
+            None => members.any(|member| member.life == Life::Down),
         }
     }
 

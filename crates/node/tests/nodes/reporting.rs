@@ -122,6 +122,21 @@ async fn joins_and_leaves_are_reported_once_per_observer_and_raise_no_alert() {
 }
 
 #[tokio::test]
+async fn a_programs_alert_with_the_key_of_a_member_is_guarded_like_its_failure() {
+    let lab = Lab::default();
+    let a = reporting_node(&lab, "a", &[]).await;
+    let b = reporting_node(&lab, "b", &[&a]).await;
+    let [a, _b] = linked([a, b]).await;
+    for (host, is_guarded) in [("b", true), ("db-1", false)] {
+        let key = format!("node_failure:{host}");
+        let context = json!({"alert_key": key, "observed": format!("{host}/1")});
+        a.integration().broadcast_alert("x", "critical", "m", context).unwrap();
+        until("the alert is known", || a.alerts().is_raised(&key)).await;
+        assert_eq!(a.alerts().may_be_node_failure(&key), is_guarded, "{host}");
+    }
+}
+
+#[tokio::test]
 async fn an_alert_has_the_same_state_on_every_node() {
     let lab = Lab::default();
     let a = reporting_node(&lab, "a", &[]).await;
