@@ -80,6 +80,8 @@ pub(crate) struct AlertsState {
     merged: Mutex<MergedHosts>,
     /// What the [`Keeper`] knows. Locked before `own`.
     kept: Mutex<BTreeMap<Kind, Kept>>,
+    /// The routes of all on-call services.
+    routes: Mutex<Vec<Selector>>,
     /// False if the settings at the start keep the book empty.
     are_collected: bool,
     started_at: Instant,
@@ -106,6 +108,7 @@ impl AlertsState {
             sharing_unstored: Mutex::new(SHARING_UNSTORED),
             kept: Mutex::default(),
             merged: Mutex::default(),
+            routes: Mutex::default(),
             are_collected: alerting.enabled,
             started_at: Instant::now(),
         }
@@ -450,17 +453,30 @@ impl Alerts {
         Ok(())
     }
 
-    /// The open alerts with the cause of `alert` that are no more severe. Nobody was told of silenced alerts.
+    /// Notes the routes of all on-call services of the mesh.
+    #[doc(hidden)]
+    pub fn on_routes(&self, routes: Vec<Selector>) {
+        *self.state().routes.lock() = routes;
+    }
+
+    /// The open alerts with the cause of the open `alert` that are no more severe, and do not page only other services.
+    /// Nobody was told of silenced alerts.
     fn paged_with(&self, alert: &AlertView) -> Vec<AlertView> {
-        let Some(cause) = common_cause(alert) else {
+        let Some(cause) = common_cause(alert).filter(|_| alert.state == AlertState::Open) else {
             return Vec::new();
         };
-        let (paging, mut open) = (self.paging(), self.open());
+        let (paging, mut open, routes) = (self.paging(), self.open(), self.state().routes.lock().clone());
+        let takes = |route: &Selector, alert: &AlertView| {
+            let mut nodes = alert.nodes.iter();
+            nodes.any(|node| paging.verdict(alert, node, route) != Verdict::NotRouted)
+        };
         open.retain(|other| {
+            let mut paged = routes.iter().filter(|route| takes(route, other)).peekable();
             other.severity <= alert.severity
                 && other.key != alert.key
                 && common_cause(other).as_ref() == Some(&cause)
                 && paging.silenced(other).is_empty()
+                && (paged.peek().is_none() || paged.any(|route| takes(route, alert)))
         });
         open
     }

@@ -59,8 +59,12 @@ impl Unserved {
                 .iter()
                 .any(|node| shared.announces(node, |served| !served.without_alerts.contains(name)))
         });
-        let all = shared.all::<Expected>(keys::ON_CALL).into_iter();
-        let all = all.filter_map(|(name, expected)| Some((name.parse::<EndpointName>().ok()?, expected)));
+        let all = shared.all::<Expected>(keys::ON_CALL);
+        node.alerts()
+            .on_routes(all.iter().map(|(_, expected)| expected.route.clone()).collect());
+        let all = all
+            .into_iter()
+            .filter_map(|(name, expected)| Some((name.parse::<EndpointName>().ok()?, expected)));
         let (served, unserved): (Vec<_>, Vec<_>) = all.partition(|(name, _)| servers.contains_key(name));
         let (before, now, mut found) = (std::mem::take(&mut self.0), node.uptime(), BTreeMap::new());
         for (name, expected) in unserved {

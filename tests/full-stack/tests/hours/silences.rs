@@ -36,6 +36,8 @@ pub(crate) struct Site {
     /// `duty`, to which the hosts 1 and 3 can send, and `team`, to which the others can.
     pagers: [Arc<Mutex<Pager>>; 2],
     endpoints: BTreeMap<usize, (Endpoints, Uplink)>,
+    /// Applies from the next start of a host.
+    pub(crate) route_of_duty: Option<Selector>,
 }
 
 pub(crate) fn play(story: impl AsyncFnOnce(&mut Site)) {
@@ -55,6 +57,7 @@ fn play_in(zones: [&'static str; 4], story: impl AsyncFnOnce(&mut Site)) {
                 fleet: Fleet::plan(&zones),
                 pagers: Default::default(),
                 endpoints: BTreeMap::new(),
+                route_of_duty: None,
             };
             site.start(&HOSTS).await;
             site.report("shop", &HOSTS, "healthy").await;
@@ -74,10 +77,9 @@ impl Site {
             let mut config = plain.clone();
             config.integration.alerting.escalate_after = 5 * MINUTE;
             config.integration.tags.insert("role".to_owned(), role(host).to_owned());
-            config
-                .integration
-                .routes
-                .insert("team".to_owned(), select().tag("role", "db"));
+            let routes = &mut config.integration.routes;
+            routes.insert("team".to_owned(), select().tag("role", "db"));
+            routes.extend(self.route_of_duty.clone().map(|route| ("duty".to_owned(), route)));
             self.fleet.node(host).take_over(&plain, &config);
             let fields = json!({"kind": "pagerduty", "url": "http://pager.test", "secrets": ["key"]});
             let endpoint = Endpoint::from_fields(None, fields.as_object().unwrap().clone()).unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bellwether::alerts::Selector;
 use bellwether::catalogue::families::metrics::PerformanceMetric;
 use bellwether::metrics::{Threshold, ThresholdScope};
 use bellwether::{AlertState, Draft, Instance, ThresholdKind, ThresholdRule, Topic};
@@ -120,8 +121,30 @@ fn a_threshold_of_the_mesh_pages_once_for_its_hosts_and_every_node_shows_the_pre
         report(&HOSTS, 300).await;
         assert_eq!(site.alert(&key(3)).state, AlertState::Acknowledged);
         assert_eq!(site.told(&key(4)), [CALLED, CALLED]);
+        let alerts = site.fleet.node(2).alerts();
+        alerts.acknowledge(&key(1), "ann", None, None).unwrap();
+        assert_eq!(alerts.one(&key(4)).unwrap().state, AlertState::Open);
         report(&HOSTS, 1).await;
         assert_eq!([1, 4].map(|host| site.duty(&key(host))), [CLOSED; 2]);
+    });
+}
+
+#[test]
+fn an_acknowledgement_leaves_the_hosts_that_page_only_another_team() {
+    play(async |site| {
+        site.route_of_duty = Some(Selector::default().tag("role", "web"));
+        site.restart(&[1, 3]).await;
+        site.watch(1, ThresholdScope::Mesh, "deep depth").await;
+        for host in HOSTS {
+            let metric = PerformanceMetric::new("depth", 300, "jobs").component("shop");
+            site.fleet.node(host).publish_typed(&metric, None).unwrap();
+        }
+        sleep(MINUTE / 2).await;
+        let key = |host: usize| format!("metric_critical:n{host}:deep:shop");
+        let alerts = site.fleet.node(4).alerts();
+        alerts.acknowledge(&key(1), "ann", None, None).unwrap();
+        let is_open = |host| alerts.one(&key(host)).unwrap().state == AlertState::Open;
+        assert_eq!(HOSTS.map(is_open), [false, false, true, true]);
     });
 }
 
