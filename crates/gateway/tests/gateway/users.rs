@@ -87,6 +87,23 @@ async fn only_the_node_names_the_user_of_a_message_and_a_user_takes_no_key_of_ot
 }
 
 #[tokio::test]
+async fn a_user_is_in_one_room_at_most_sixteen_times() {
+    let server = server(Policy::closed()).await;
+    let mut ann = Socket::connect_as(server.addr, &token_of_ann(&server).await).await;
+    let enter =
+        |id: u8, room: &str| json!({"op": "subscribe", "id": id.to_string(), "patterns": [room], "enter": true});
+    for id in 0..16 {
+        ann.subscribe(&enter(id, "events/a")).await;
+    }
+    let refused = ann.ask(&enter(16, "events/a")).await.to_string();
+    assert!(
+        refused.contains("limit_exceeded") && refused.contains("16 times"),
+        "{refused}"
+    );
+    ann.subscribe(&enter(17, "events/b")).await;
+}
+
+#[tokio::test]
 async fn a_user_is_blocked_by_its_own_name_or_that_of_its_maker() {
     let server = server(Policy::open()).await;
     let mut ann = server.client().await.with_token(&token_of_ann(&server).await);

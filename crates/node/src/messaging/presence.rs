@@ -39,6 +39,9 @@ const STAYS_FOR: Duration = Duration::from_millis(1_200);
 const STAYS_FOR_RENEWAL: Duration = Duration::from_secs(5);
 /// A question is answered after this time even if nothing has changed.
 const ANSWER_AFTER: Duration = Duration::from_secs(10);
+/// Entries of an application's user in one room, one for each connection that it may have. Each change sends all of them to
+/// the watchers. Further entries are refused.
+const MAX_PLACES_OF_USER: usize = 16;
 
 /// On the urgent lane, whose loss is noticed, and which is open anyway.
 const CHANGES: Subject<Question, Answer> = Subject::new("presence", Lane::Urgent).within(Duration::from_secs(30));
@@ -70,6 +73,11 @@ pub enum Full {
     /// The clients of this node in all rooms.
     #[error("the rooms of this node are full; enter with less data, or at another node")]
     Node,
+    /// The entries of one user in one room.
+    #[error(
+        "this user is in the room {MAX_PLACES_OF_USER} times at this node, which is the maximum; close a connection"
+    )]
+    User,
     /// The rooms that the clients of this node watch.
     #[error(
         "the clients of this node watch {} rooms, which is the maximum; use another node",
@@ -105,6 +113,17 @@ impl Presence {
             mesh.answer(&CHANGES, move |question| answering.clone().answer(question));
         }
         this
+    }
+
+    /// Checks that an application's user may enter a room once more.
+    ///
+    /// # Errors
+    /// [`Full::User`]
+    pub fn check_places(&self, room: &Room, name: &str) -> Result<(), Full> {
+        match self.0.clients.lock().places(room, name) {
+            ..MAX_PLACES_OF_USER => Ok(()),
+            _ => Err(Full::User),
+        }
     }
 
     /// Enters a room with one connection of the person `name`.

@@ -89,6 +89,17 @@ impl OwnClients {
         Ok(number)
     }
 
+    /// The number of a person's entries in a room that are not leaving.
+    pub(super) fn places(&self, room: &Room, name: &str) -> usize {
+        let entries = self.rooms.get(room).into_iter().flat_map(|own| own.entries.values());
+        let stays = |entry: &&Entry| {
+            !self
+                .leavers
+                .contains_key(&(name.to_owned(), room.clone(), entry.number))
+        };
+        entries.filter(|entry| entry.name == name).filter(stays).count()
+    }
+
     /// Lets an entry leave at the time `until`. Returns whether the caller has to start the task that removes leavers.
     pub(super) fn leave(&mut self, room: &Room, number: u64, until: Duration) -> bool {
         if let Some(name) = self.entry(room, number).map(|entry| entry.name.clone()) {
