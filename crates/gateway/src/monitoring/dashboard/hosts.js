@@ -86,7 +86,7 @@ export class Hosts {
 
 /** @param {Row} row */
 function createHost({ name }) {
-  const { element, cells: [stateCell, nameCell, ...usedCells] } = tableRow(['State', 'Node', ...USED]);
+  const { element, cells: [stateCell, nameCell, ...usedCells] } = tableRow(['State', 'Host', ...USED]);
   const [badge, tagsNote] = [createBadge(), make('small', { class: 'total' })];
   setAttribute(element, 'data-node', name);
   stateCell.append(badge.element);

@@ -139,7 +139,7 @@ function createName() {
  * @param {number} now
  */
 function createRow({ series, colour, lowest, highest, limits }, { since, until }, now) {
-  const { element, cells } = tableRow(['Node', 'Labels', ...NUMBERS, 'Thresholds'], NUMBERS);
+  const { element, cells } = tableRow(['Host', 'Labels', ...NUMBERS, 'Thresholds'], NUMBERS);
   const { host, unit, value, last_report: reported } = series;
   cells[0].append(make('i', { class: 'swatch', 'data-series': colour }), make('a', { href: linkTo('story', { host, since, until }) }, host));
   const age = reported === null ? '–' : duration(now - Date.parse(reported));

@@ -155,7 +155,7 @@ function createService(onOpen) {
 }
 
 function createHost() {
-  const { element, cells } = tableRow(['State', 'Node', 'Since', 'Last report', 'Tags', 'Details']);
+  const { element, cells } = tableRow(['State', 'Host', 'Since', 'Last report', 'Tags', 'Details']);
   const [state, name, since, last, tags, details] = cells;
   const link = name.appendChild(make('a'));
   const badge = createBadge();
