@@ -55,7 +55,8 @@ pub(crate) async fn lists(client: &Client) -> Lists {
         "/v1/services?brief"
     };
     lists.services = lists.or_unread(Check::Services, if_known(client, services).await);
-    lists.subscriptions = lists.or_unread(Check::Subscriptions, subscriptions(client).await);
+    let subscriptions = subscriptions(client, &mut lists).await;
+    lists.subscriptions = lists.or_unread(Check::Subscriptions, subscriptions);
     let alerts = client.get_available("/v1/alerts?state=all").await;
     if alerts.as_ref().is_ok_and(|(_, is_complete)| !is_complete) {
         lists.note_withheld(Check::Alerts);
@@ -65,7 +66,10 @@ pub(crate) async fn lists(client: &Client) -> Lists {
 }
 
 /// The subscriptions of each store that has degraded or failed subscriptions.
-async fn subscriptions(client: &Client) -> Result<BTreeMap<String, Vec<ListedSubscription>>, CallError> {
+async fn subscriptions(
+    client: &Client,
+    lists: &mut Lists,
+) -> Result<BTreeMap<String, Vec<ListedSubscription>>, CallError> {
     #[derive(Deserialize)]
     struct Summary {
         store: String,
@@ -79,9 +83,11 @@ async fn subscriptions(client: &Client) -> Result<BTreeMap<String, Vec<ListedSub
 
     let (summaries, mut all): (Vec<Summary>, _) = (if_known(client, "/v1/subscription_health").await?, BTreeMap::new());
     for summary in summaries.into_iter().filter(|of| of.degraded > 0 || of.failed > 0) {
-        let store: Store = client
-            .get(&Path::new("/v1/subscription_health").segment(&summary.store))
-            .await?;
+        let path = Path::new("/v1/subscription_health").segment(&summary.store);
+        let (store, is_complete): (Store, _) = client.get_available(&path).await?;
+        if !is_complete {
+            lists.note_withheld(Check::Subscriptions);
+        }
         all.insert(summary.store, store.subscriptions);
     }
     Ok(all)

@@ -200,8 +200,11 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
 pub(crate) fn may_see(caller: &Caller, alert: &AlertView) -> bool {
     let is_denied = |topic: &str| caller.is_denied(Instance::Alerts, topic);
     match Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) {
-        // It names the service, with its hosts and details.
-        Some(kind) if kind.row().check == Check::Services && caller.has_denials(Instance::Health) => {
+        // It names the service or subscription, with its hosts and details.
+        Some(kind)
+            if matches!(kind.row().check, Check::Services | Check::Subscriptions)
+                && caller.has_denials(Instance::Health) =>
+        {
             may_receive_alert(caller, kind, alert)
         }
         _ if !caller.has_denials(Instance::Alerts) => true,

@@ -18,7 +18,7 @@ use crate::api::Api;
 use crate::durable::{processes, streams};
 use crate::http::request::Call;
 use crate::http::response::large_json;
-use crate::monitoring::{alerts, endpoints, services};
+use crate::monitoring::{alerts, endpoints, services, subscription_health};
 use crate::operating::{mesh_view, views};
 use crate::routes::list_routes;
 
@@ -94,13 +94,13 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
     lists.processes = lists.or_unread(Check::Processes, as_read(processes));
     lists.services = services;
     let health = node.subscription_health();
+    let mut hides_subscriptions = false;
     for store in health.stores() {
-        let records = Vec::from_iter(
-            health
-                .names(&store)
-                .iter()
-                .filter_map(|name| health.record(&store, name)),
-        );
+        let names = health.names(&store).into_iter();
+        let (seen, hidden): (Vec<_>, Vec<_>) =
+            names.partition(|name| subscription_health::may_see(caller, &store, name));
+        hides_subscriptions |= !hidden.is_empty();
+        let records = Vec::from_iter(seen.iter().filter_map(|name| health.record(&store, name)));
         let records = lists.or_unread(Check::Subscriptions, as_read(records));
         lists.subscriptions.insert(store.to_string(), records);
     }
@@ -114,6 +114,7 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
     for (check, is_partial) in [
         (Check::Alerts, !hidden.is_empty()),
         (Check::Services, hides_services.into_inner()),
+        (Check::Subscriptions, hides_subscriptions),
     ] {
         if is_partial {
             lists.note_withheld(check);

@@ -3,13 +3,14 @@
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use bellwether::catalogue::Message;
 use bellwether::catalogue::families::raw::SubscriptionHealth;
 use bellwether::config::StoreMonitoring;
 use bellwether::subscription_health::{Emission, PastChange, SubscriptionRecord};
 use bellwether::{Instance, Node};
+use bellwether_access::Caller;
 use bellwether_delivery::{Assurance, Publication, Reason, Refusal};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -80,6 +81,11 @@ struct Subscription {
     emission: Emission,
 }
 
+/// Whether the denials of a client leave it the name and the errors of a subscription.
+pub(crate) fn may_see(caller: &Caller, store: &str, name: &str) -> bool {
+    !caller.is_denied(Instance::Health, &format!("subscription_health:{store}:{name}"))
+}
+
 pub(crate) async fn stores(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
     client.may_look()?;
     let health = api.node.subscription_health();
@@ -96,11 +102,19 @@ pub(crate) async fn store(State(api): State<Api>, client: Client, store: InPath)
     if names.is_empty() {
         return Err(unknown("this node knows no subscription of that store"));
     }
-    let subscriptions = names.iter().filter_map(|name| subscription(&api.node, &store, name));
-    Ok(response::json(&StoreHealth {
-        subscriptions: subscriptions.collect(),
-        changes: health.history(Some(&store)),
-    }))
+    let is_seen = |name: &str| may_see(client.caller(), &store, name);
+    let seen = names.iter().filter(|name| is_seen(name));
+    let mut changes = health.history(Some(&store));
+    changes.retain(|change| is_seen(&change.subscription));
+    let mut response = response::json(&StoreHealth {
+        subscriptions: seen.filter_map(|name| subscription(&api.node, &store, name)).collect(),
+        changes,
+    });
+    if !names.iter().all(|name| is_seen(name)) {
+        let headers = response.headers_mut();
+        headers.insert(response::INCOMPLETE, HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 pub(crate) async fn settings(State(api): State<Api>, client: Client, store: InPath) -> Result<Response, Refusal> {
@@ -126,7 +140,7 @@ pub(crate) async fn one(
     }
 
     let Path((store, name)) = path.map_err(|err| bad_path(&err))?;
-    let subscription = subscription(&api.node, &store, &name);
+    let subscription = subscription(&api.node, &store, &name).filter(|_| may_see(client.caller(), &store, &name));
     let subscription = subscription.ok_or_else(|| unknown("this node does not know that subscription"))?;
     let mut changes = api.node.subscription_health().history(Some(&store));
     changes.retain(|change| change.subscription == name);

@@ -82,3 +82,25 @@ async fn what_is_denied_is_neither_shown_nor_well() {
         }
     }
 }
+
+#[tokio::test]
+async fn no_route_names_a_subscription_whose_health_is_denied() {
+    let server = server(Policy::closed()).await;
+    let mut reporter = server.client_with(&grant(&["health:*"], &[])).await;
+    let failure = "POST /v1/subscription_health/main/salaries/registration_failed";
+    assert_eq!(reporter.call(failure).await.status, 200);
+    let denied = Grant {
+        deny_subscribe: permissions(&["health:subscription_health:main:salaries"]),
+        ..looking()
+    };
+    for path in [
+        "/v1/subscription_health/main",
+        "/v1/subscription_health/main/salaries",
+        "/v1/problems",
+        "/metrics",
+    ] {
+        let shows = async |may: &Grant| server.client_with(may).await.get(path).await.body.contains("salaries");
+        eventually(path, async || shows(&looking()).await).await;
+        assert!(!shows(&denied).await, "{path}");
+    }
+}

@@ -11,6 +11,7 @@ use bellwether_access::Caller;
 
 use super::exposition::Exposition;
 use crate::monitoring::services::may_see;
+use crate::monitoring::subscription_health;
 
 /// Maximum number of subscriptions with a series of their own. Healthy subscriptions are left out first.
 const MAX_SUBSCRIPTIONS: usize = 1_024;
@@ -45,7 +46,7 @@ const GAUGES: [(GaugeKind, &str, &str, &[&str]); 4] = [
 
 pub(super) fn write_reports(node: &Node, caller: &Caller, out: &mut Exposition) {
     write_alerts(node, out);
-    write_subscriptions(node, out);
+    write_subscriptions(node, caller, out);
     write_breakers(node, out);
     write_gauges(&node.metric_table().gauges(|topic| super::may_see(caller, topic)), out);
     let help = "Metrics not kept because the maximum number of series was reached.";
@@ -100,7 +101,7 @@ fn write_alerts(node: &Node, out: &mut Exposition) {
     out.single("bellwether_loss_alerts", help, of_losses.count());
 }
 
-fn write_subscriptions(node: &Node, out: &mut Exposition) {
+fn write_subscriptions(node: &Node, caller: &Caller, out: &mut Exposition) {
     let mut states = node.subscription_health().states();
     let mut stores: BTreeMap<&str, Vec<HealthState>> = BTreeMap::new();
     for (store, _, state) in &states {
@@ -117,6 +118,7 @@ fn write_subscriptions(node: &Node, out: &mut Exposition) {
         "Subscriptions of a store in the whole mesh, by health.",
         samples,
     );
+    states.retain(|(store, name, _)| subscription_health::may_see(caller, store, name));
     states.sort_by_key(|(.., state)| *state == HealthState::Healthy);
     let samples = states.iter().take(MAX_SUBSCRIPTIONS).map(|(store, name, state)| {
         let labels = format!("store=\"{}\",subscription=\"{}\"", escaped(store), escaped(name));
