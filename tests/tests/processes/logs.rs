@@ -467,6 +467,9 @@ async fn the_shipper_resumes_with_each_version_of_systemd_and_a_crash_is_found_w
         let is_shipped = async || a.run("logs").await.stdout.contains("again");
         eventually(&format!("the journal of systemd {version} is shipped"), is_shipped).await;
         finds(&a, "-p err", &crash.join(", ").replace('\t', "\\t")).await;
+        let cut = a.run("logs -p err -n 2").await;
+        assert!(cut.stderr.contains("the end of a traceback"), "{}", cut.stderr);
+        finds(&a, "-p err -n 4", &crash.join(", ").replace('\t', "\\t")).await;
         finds(&a, "-E ^(shipped|starting)", "starting").await;
     }
 }

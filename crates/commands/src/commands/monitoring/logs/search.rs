@@ -42,6 +42,8 @@ pub(super) struct Search<'a> {
     selected: Option<Sorted>,
     /// Number of lines that were passed to `around`.
     passed: u64,
+    /// Whether the first printed line is a further line of an error. `None` before it is printed.
+    begins_in_error: Option<bool>,
     lines: Lines,
     output: Output,
 }
@@ -68,6 +70,7 @@ impl<'a> Search<'a> {
             around: Around::new(options.around.unwrap_or(0).into()),
             selected: (options.around > Some(0)).then(|| Sorted::new(true)),
             passed: 0,
+            begins_in_error: None,
             lines: Lines::for_stdout(),
             output: Output::stdout(),
         }
@@ -84,6 +87,9 @@ impl<'a> Search<'a> {
         self.print_held(&mut found.held, found.matches.saturating_sub(last))?;
         self.print_selected()?;
         self.say(&mut found.missing)?;
+        if found.matches >= last && self.begins_in_error == Some(true) {
+            print_stderr("-- the first lines are the end of a traceback; a higher -n shows its beginning");
+        }
         if found.matches == 0 {
             self.explain_no_lines().await;
         }
@@ -293,6 +299,7 @@ impl<'a> Search<'a> {
     }
 
     fn write(&mut self, line: Line) -> Result<(), Failure> {
+        self.begins_in_error.get_or_insert(line.continues);
         match self.options.output.format {
             Format::Json => self.output.line(line.text),
             Format::Text => self.output.line(self.lines.render(&line)),
