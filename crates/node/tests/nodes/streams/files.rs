@@ -33,16 +33,17 @@ fn size_of(lab: &Lab, node: &str) -> usize {
     files.map(|file| file.len() as usize).sum()
 }
 
-/// Whether any file of a folder has a text. One that is being replaced counts as having it.
-fn has_text(path: &Path, text: &str) -> bool {
+/// Whether any file of a folder has a text. `None` if a file has vanished meanwhile, since the text may have moved.
+fn has_text(path: &Path, text: &str) -> Option<bool> {
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().any(|entry| has_text(&entry.path(), text)),
-        Err(_) => fs::read(path).map_or(true, |bytes| String::from_utf8_lossy(&bytes).contains(text)),
+        Ok(entries) => (entries.flatten()).try_fold(false, |has, entry| Some(has || has_text(&entry.path(), text)?)),
+        Err(_) => Some(String::from_utf8_lossy(&fs::read(path).ok()?).contains(text)),
     }
 }
 
 pub(crate) fn keeps(lab: &Lab, node: &str, text: &str) -> bool {
-    has_text(&folder_of(lab, node).unwrap(), text)
+    let found = (0..100).find_map(|_| has_text(&folder_of(lab, node).unwrap(), text));
+    found.expect("the files stay for one look")
 }
 
 pub(crate) async fn put(node: &Node, topic: &str, text: &str, expect: Expect) -> Result<u64, AppendError> {
@@ -213,7 +214,7 @@ async fn purges_are_forgotten_once_they_are_erased_and_an_old_copy_brings_nothin
     }
     let journals = lab.folder().join("a/streams/a/purges");
     patiently("they are forgotten", async || {
-        !has_text(&journals, "orders:+:a:a:a:a:a:1")
+        has_text(&journals, "orders:+:a:a:a:a:a:1") == Some(false)
     })
     .await;
     assert_eq!(read(&a).await, ["1 first"]);
