@@ -56,7 +56,7 @@ def settings(system: str, host: str, folder: str, most: int) -> str:
     folders = " ".join(f"{name}_temp_path {folder};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     # The heartbeats are those of a node.
     return f"""
-        load_module {NCHAN_MODULE}; daemon off; master_process off; user root; pid {folder}/pid;
+        load_module {NCHAN_MODULE}; daemon off; master_process off; pid {folder}/pid;
         events {{ worker_connections {most}; }}
         http {{
             access_log off; {folders}
@@ -86,9 +86,10 @@ def started(program: str, system: str, count: int, most: int) -> Iterator[Server
                     f"--listen {host}:7400 --seed {hosts[0]}:7400",
                 ),
                 NATS: (f"--addr {host} --config {file}", f"--cluster_name c --cluster nats://{host}:6222 --routes nats://{hosts[0]}:6222"),
-                NCHAN: (f"-e {folder}/errors -c {file}", ""),
+                # As root, nginx would try to take over a folder of the system, which Nchan always names.
+                NCHAN: (f"--user /usr/sbin/nginx -e {folder}/errors -c {file}", ""),
             }[system]
-            command = [{OURS: program, NATS: NATS, NCHAN: "/usr/sbin/nginx"}[system], *alone.split(), *together.split() * (count > 1)]
+            command = [{OURS: program, NATS: NATS, NCHAN: "unshare"}[system], *alone.split(), *together.split() * (count > 1)]
             secret = {"SECRET_KEY_BASE": "the secret of the benchmark, which is long enough"} if count > 1 else {}
             processes.append(stack.enter_context(running(command, **secret)))
         for host in hosts:
