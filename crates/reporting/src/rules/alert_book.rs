@@ -138,14 +138,23 @@ impl AlertBook {
 
     /// A number for the id of the next alert with this key about an observation. Nodes that have known the same before a
     /// cut get the same number, so that the alerts of both sides are one incident. Ids in use, as after a resolution,
-    /// are skipped.
+    /// are skipped. So are ids that a resolution waits for: a client can compute the id, and must not end the alert in advance.
     pub fn shared_id(&self, key: &str, observed: &str) -> Option<u64> {
         let mut digest = Digest::default();
         digest.text(observed);
         if let Some(ended_at) = self.records.get(compared_key(key)).and_then(Record::ended_at) {
             ended_at.add_to(&mut digest);
         }
-        (digest.value()..=u64::MAX).find(|number| !self.by_id.contains_key(&format!("{number:016x}")))
+        let resolves =
+            |update: &EarlyUpdate| matches!(update, EarlyUpdate::Acknowledged(ack) if ack.resolution.is_some());
+        (digest.value()..=u64::MAX).find(|number| {
+            let id = format!("{number:016x}");
+            !self.by_id.contains_key(&id)
+                && !self
+                    .early
+                    .iter()
+                    .any(|(named, update)| *named == id && resolves(update))
+        })
     }
 
     /// The key of an alert.

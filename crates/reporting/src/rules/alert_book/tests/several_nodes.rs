@@ -181,3 +181,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_resolution_of_a_computed_id_does_not_end_the_next_failure() {
+    let mut book = book();
+    let next_id = |book: &AlertBook| format!("{:016x}", book.shared_id("k", "b/1").unwrap());
+    let computed = next_id(&book);
+    apply(&mut book, &format!("0 ack {computed} ann"));
+    assert_eq!(next_id(&book), computed, "the other side of a cut has this alert");
+    apply(&mut book, &format!("0 resolve {computed} eve"));
+    let id = next_id(&book);
+    apply(&mut book, &format!("1 raise {id} k critical"));
+    assert_eq!(shown(&book), format!("{id} open 1"));
+}
