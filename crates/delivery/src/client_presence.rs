@@ -74,11 +74,11 @@ impl ClientPresence {
         let (instance, topic) = (request.instance, request.topic);
         may_see(caller, instance, &topic)?;
         let (presence, room) = (node.presence(), Room::new(instance, &topic));
-        if request.enters.is_some() && caller.user_name().is_some() {
-            presence.check_places(&room, caller.name())?;
-        }
         let watcher = request.watches.then(|| presence.watch(&room)).transpose()?;
-        let entered = request.enters.map(|data| presence.enter(room, caller.name(), data));
+        let entered = request.enters.map(|data| match caller.user_name() {
+            Some(_) => presence.enter_as_user(room, caller.name(), data),
+            None => presence.enter(room, caller.name(), data),
+        });
         Ok(Self {
             caller: caller.clone(),
             instance,

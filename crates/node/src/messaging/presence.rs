@@ -23,7 +23,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
 pub use self::entry::{Data, DataError, MAX_DATA_BYTES, Room};
-use self::own_clients::OwnClients;
+use self::own_clients::{MAX_PLACES_OF_USER, OwnClients};
 use self::questions::{Answer, Question};
 pub use self::update::Update;
 pub use self::view::Watcher;
@@ -39,9 +39,6 @@ const STAYS_FOR: Duration = Duration::from_millis(1_200);
 const STAYS_FOR_RENEWAL: Duration = Duration::from_secs(5);
 /// A question is answered after this time even if nothing has changed.
 const ANSWER_AFTER: Duration = Duration::from_secs(10);
-/// Entries of an application's user in one room, one for each connection that it may have. Each change sends all of them to
-/// the watchers. Further entries are refused.
-const MAX_PLACES_OF_USER: usize = 16;
 
 /// On the urgent lane, whose loss is noticed, and which is open anyway.
 const CHANGES: Subject<Question, Answer> = Subject::new("presence", Lane::Urgent).within(Duration::from_secs(30));
@@ -115,23 +112,25 @@ impl Presence {
         this
     }
 
-    /// Checks that an application's user may enter a room once more.
-    ///
-    /// # Errors
-    /// [`Full::User`]
-    pub fn check_places(&self, room: &Room, name: &str) -> Result<(), Full> {
-        match self.0.clients.lock().places(room, name) {
-            ..MAX_PLACES_OF_USER => Ok(()),
-            _ => Err(Full::User),
-        }
-    }
-
     /// Enters a room with one connection of the person `name`.
     ///
     /// # Errors
     /// [`Full`]
     pub fn enter(&self, room: Room, name: &str, data: Data) -> Result<Entered, Full> {
         let entered = self.0.clients.lock().enter(&room, name, data);
+        self.entered(room, entered)
+    }
+
+    /// Like [`enter`](Self::enter), for an application's user, whose places in a room are limited.
+    ///
+    /// # Errors
+    /// [`Full`]
+    pub fn enter_as_user(&self, room: Room, name: &str, data: Data) -> Result<Entered, Full> {
+        let entered = self.0.clients.lock().enter_as_user(&room, name, data);
+        self.entered(room, entered)
+    }
+
+    fn entered(&self, room: Room, entered: Result<u64, Full>) -> Result<Entered, Full> {
         self.0.clients_changed.send_replace(());
         Ok(Entered {
             number: entered?,

@@ -14,6 +14,9 @@ use super::questions::{Answer, Question};
 pub(super) const MAX_ROOM_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes of this node's clients in all rooms. Further clients are refused.
 pub(super) const MAX_NODE_BYTES: usize = 32 * 1024 * 1024;
+/// Entries of an application's user in one room, one for each connection that it may have. Each change sends all of them to
+/// the watchers. Further entries are refused.
+pub(super) const MAX_PLACES_OF_USER: usize = 16;
 /// Entries of one person that stay after their connections have ended. They no longer count towards the person's limit of
 /// subscriptions, so further entries leave at once.
 pub(super) const MAX_LEAVERS: usize = 256;
@@ -89,15 +92,18 @@ impl OwnClients {
         Ok(number)
     }
 
-    /// The number of a person's entries in a room that are not leaving.
-    pub(super) fn places(&self, room: &Room, name: &str) -> usize {
+    /// Like [`enter`](Self::enter), within [`MAX_PLACES_OF_USER`]. Entries that are leaving do not count.
+    pub(super) fn enter_as_user(&mut self, room: &Room, name: &str, data: Data) -> Result<u64, Full> {
         let entries = self.rooms.get(room).into_iter().flat_map(|own| own.entries.values());
         let stays = |entry: &&Entry| {
             !self
                 .leavers
                 .contains_key(&(name.to_owned(), room.clone(), entry.number))
         };
-        entries.filter(|entry| entry.name == name).filter(stays).count()
+        match entries.filter(|entry| entry.name == name).filter(stays).count() {
+            ..MAX_PLACES_OF_USER => self.enter(room, name, data),
+            _ => Err(Full::User),
+        }
     }
 
     /// Lets an entry leave at the time `until`. Returns whether the caller has to start the task that removes leavers.
