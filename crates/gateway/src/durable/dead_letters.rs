@@ -5,7 +5,6 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::HeaderValue;
 use axum::response::Response;
 use bellwether::audit::Change;
 use bellwether::messages::MessageJson;
@@ -20,7 +19,7 @@ use tokio::time::timeout;
 use crate::durable::groups::{self, GROUP, GROUP_NAME, parse_name};
 use crate::http::body::read_json;
 use crate::http::request::{Call, InPath};
-use crate::http::response::{INCOMPLETE, json, json_list};
+use crate::http::response::{incomplete_if, json, json_list};
 use crate::routes::list_routes;
 
 /// Dead letters that are returned by default, and at most.
@@ -117,12 +116,8 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
         letters.sort_by_key(|letter| (letter.timestamp(), letter.id()));
         letters.drain(..letters.len().saturating_sub(last as usize));
     }
-    let mut response = json_list(&letters, |letter, out| MessageJson::new(letter).write(out));
-    if !is_complete {
-        let headers = response.headers_mut();
-        headers.insert(INCOMPLETE, HeaderValue::from_static("true"));
-    }
-    Ok(response)
+    let response = json_list(&letters, |letter, out| MessageJson::new(letter).write(out));
+    Ok(incomplete_if(!is_complete, response))
 }
 
 /// Hands a dead letter out again, to the workers of its group.

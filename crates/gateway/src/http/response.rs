@@ -1,6 +1,6 @@
 //! Responses in JSON.
 
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal};
 use serde::Serialize;
@@ -8,6 +8,15 @@ use tokio::sync::Semaphore;
 
 /// Header of an incomplete list. The list itself cannot show that: clients take every item for a part of it.
 pub(crate) const INCOMPLETE: &str = "bellwether-incomplete";
+
+/// Adds the header [`INCOMPLETE`] to the response with a list, if the list lacks items.
+pub(crate) fn incomplete_if(lacks_items: bool, mut response: Response) -> Response {
+    if lacks_items {
+        let headers = response.headers_mut();
+        headers.insert(INCOMPLETE, HeaderValue::from_static("true"));
+    }
+    response
+}
 
 pub(crate) fn json(value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::alerts::{Paging, Verdict};
 use bellwether::catalogue::Reason as Violation;
@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::http::body::{parse_json, read_within};
 use crate::http::request::{Call, InPath, path_parameters};
-use crate::http::response::{INCOMPLETE, json};
+use crate::http::response::{incomplete_if, json};
 use crate::monitoring::services::{hide_output, items, may_receive_alert};
 use crate::routes::list_routes;
 
@@ -124,13 +124,9 @@ pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Resu
     }
     let (seen, hidden): (Vec<_>, Vec<_>) = views.into_iter().partition(|alert| may_see(&client, alert));
     let rows = rows(&alerts, seen, client.caller()).into_iter();
-    let mut response = json(&Vec::from_iter(rows.map(|row| row.with_notifications(&api))));
-    if hidden.iter().any(|alert| alert.state != AlertState::Cleared) {
-        response
-            .headers_mut()
-            .insert(INCOMPLETE, HeaderValue::from_static("true"));
-    }
-    Ok(response)
+    let response = json(&Vec::from_iter(rows.map(|row| row.with_notifications(&api))));
+    let lacks_alerts = hidden.iter().any(|alert| alert.state != AlertState::Cleared);
+    Ok(incomplete_if(lacks_alerts, response))
 }
 
 /// Returns one alert by its id, or by the id of a repetition.

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::catalogue::Message;
 use bellwether::catalogue::families::raw::SubscriptionHealth;
@@ -81,9 +81,11 @@ struct Subscription {
     emission: Emission,
 }
 
-/// Whether the denials of a client leave it the name and the errors of a subscription.
+/// Whether the denials of a client leave it the name and the errors of a subscription. These are also learnt from the topic of its
+/// store.
 pub(crate) fn may_see(caller: &Caller, store: &str, name: &str) -> bool {
-    !caller.is_denied(Instance::Health, &format!("subscription_health:{store}:{name}"))
+    let topics = [format!("subscription_health:{store}:{name}"), format!("{store}:health")];
+    !topics.iter().any(|topic| caller.is_denied(Instance::Health, topic))
 }
 
 pub(crate) async fn stores(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
@@ -106,15 +108,11 @@ pub(crate) async fn store(State(api): State<Api>, client: Client, store: InPath)
     let seen = names.iter().filter(|name| is_seen(name));
     let mut changes = health.history(Some(&store));
     changes.retain(|change| is_seen(&change.subscription));
-    let mut response = response::json(&StoreHealth {
+    let body = response::json(&StoreHealth {
         subscriptions: seen.filter_map(|name| subscription(&api.node, &store, name)).collect(),
         changes,
     });
-    if !names.iter().all(|name| is_seen(name)) {
-        let headers = response.headers_mut();
-        headers.insert(response::INCOMPLETE, HeaderValue::from_static("true"));
-    }
-    Ok(response)
+    Ok(response::incomplete_if(!names.iter().all(|name| is_seen(name)), body))
 }
 
 pub(crate) async fn settings(State(api): State<Api>, client: Client, store: InPath) -> Result<Response, Refusal> {

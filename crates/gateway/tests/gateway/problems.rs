@@ -89,8 +89,8 @@ async fn no_route_names_a_subscription_whose_health_is_denied() {
     let mut reporter = server.client_with(&grant(&["health:*"], &[])).await;
     let failure = "POST /v1/subscription_health/main/salaries/registration_failed";
     assert_eq!(reporter.call(failure).await.status, 200);
-    let denied = Grant {
-        deny_subscribe: permissions(&["health:subscription_health:main:salaries"]),
+    let denied = |permission| Grant {
+        deny_subscribe: permissions(&[permission]),
         ..looking()
     };
     for path in [
@@ -101,6 +101,12 @@ async fn no_route_names_a_subscription_whose_health_is_denied() {
     ] {
         let shows = async |may: &Grant| server.client_with(may).await.get(path).await.body.contains("salaries");
         eventually(path, async || shows(&looking()).await).await;
-        assert!(!shows(&denied).await, "{path}");
+        for permission in [
+            "health:subscription_health:main:salaries",
+            "health:store_health:main",
+            "health:main:health",
+        ] {
+            assert!(!shows(&denied(permission)).await, "{path}, {permission}");
+        }
     }
 }
