@@ -9,7 +9,7 @@ use crate::words::shortened;
 use crate::{Kind, Problem};
 
 /// The series that counts the errors in the logs of a host.
-const LOG_ERRORS: &str = "bellwether.log_errors";
+pub const LOG_ERRORS: &str = "bellwether.log_errors";
 
 impl Problem {
     /// What to do: its own remedy, or that of its row with real names.

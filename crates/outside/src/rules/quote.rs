@@ -5,6 +5,7 @@ use std::time::Duration;
 use bellwether::catalogue::log_record::{LogRecord, UNKNOWN_SERVICE};
 use bellwether_message::{NodeId, Timestamp};
 use bellwether_problems::Kind;
+use bellwether_problems::remedy::LOG_ERRORS;
 use bellwether_text::shortened;
 use serde_json::Value;
 
@@ -84,7 +85,7 @@ impl Evidence {
                 let is_job = lead.details.contains_key("exit_code");
                 (if is_job { Source::Job } else { Source::Service }, services)
             }
-            (Kind::MetricCritical | Kind::MetricWarning, _) if text("metric_name")? == "bellwether.log_errors" => {
+            (Kind::MetricCritical | Kind::MetricWarning, _) if text("metric_name")? == LOG_ERRORS => {
                 let series = lead.details.get("series")?.as_array()?;
                 (Source::Threshold, series.iter().filter_map(counted_service).collect())
             }

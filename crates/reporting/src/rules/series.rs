@@ -159,7 +159,12 @@ impl OwnSeries {
     pub(crate) const RECEIVED: Self = Self::new("bellwether.network_received", "interface", "bytes/s", Self::HOST);
     pub(crate) const SENT: Self = Self::new("bellwether.network_sent", "interface", "bytes/s", Self::HOST);
     pub(crate) const CHECK: Self = Self::new("bellwether.check_duration", "service", "ms", "checks");
-    pub(crate) const LOG_ERRORS: Self = Self::new("bellwether.log_errors", "service", "errors/min", "log_errors");
+    pub(crate) const LOG_ERRORS: Self = Self::new(
+        bellwether_problems::remedy::LOG_ERRORS,
+        "service",
+        "errors/min",
+        "log_errors",
+    );
     const HOST: &'static str = "resource_usage";
 
     const fn new(name: &'static str, label: &'static str, unit: &'static str, topic: &'static str) -> Self {
