@@ -214,18 +214,21 @@ async fn a_stopping_node_refuses_messages() {
 async fn a_wait_for_capacity_also_applies_to_aliases_of_the_topic() {
     let server = TestServer::configured(|config| config.instances[Instance::Health.index()].queue_messages = 64).await;
     let pattern = Pattern::new("cluster:health").unwrap();
-    let (_slow, _) = server.node.subscribe(Instance::Health, [pattern]).await.unwrap();
     let mut client = server.client().await;
     for path in [
         "/v1/publish/health/node_health?wait=0",
         "/v1/messages/health/NodeHealth?topic=node_health&wait=0",
     ] {
-        let mut last = 200;
-        for _ in 0..64 {
-            let answer = client.post(path, "", r#"{"node":"a","status":"healthy"}"#).await;
-            last = answer.status.as_u16();
+        let subscribed = server.node.subscribe(Instance::Health, [pattern.clone()]);
+        let (_slow, _) = subscribed.await.unwrap();
+        let report = r#"{"node":"a","status":"healthy"}"#;
+        assert_eq!(client.post(path, "", report).await.status, 200, "{path}");
+        // Without requests, which can take so long that publishers stop waiting for the subscriber.
+        for _ in 0..48 {
+            server.publish(Instance::Health, "cluster:health", "x");
         }
-        assert_eq!(last, 503, "{path}: a quarter is kept for those that do not wait");
+        let status = client.post(path, "", report).await.status;
+        assert_eq!(status, 503, "{path}: a quarter is kept for those that do not wait");
     }
 }
 
