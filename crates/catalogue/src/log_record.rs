@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use self::fields::{Form, Meaning};
 
 /// Raise it when a record gets another level, time or service than before: stored summaries of records then no longer apply.
-pub const READER_VERSION: u8 = 2;
+pub const READER_VERSION: u8 = 3;
 /// The service of a record of OpenTelemetry that names none.
 pub const UNKNOWN_SERVICE: &str = "unknown_service";
 /// The field in the `metadata` of a log entry which says that its level is only a default.
@@ -134,7 +134,8 @@ impl LogRecord {
                 _ => head::level_of(said),
             };
             // What looks like the host of a syslog line may be the level of another logger.
-            self.level = head::level_of(prefix).or_else(of_said).or(self.level);
+            let level = head::level_of(prefix).or_else(of_said);
+            self.level = level.or_else(|| head::level_in_first_words(&self.text)).or(self.level);
         }
     }
 

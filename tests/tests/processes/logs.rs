@@ -2,14 +2,15 @@
 
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::environment::earlier_releases;
-use bellwether_tests::program::{Finished, bellwether, spawn};
+use bellwether_tests::program::{Finished, bellwether, find_built, spawn};
 use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
 
 /// Publishes the lines `NAME 0`, `NAME 1`, … Every tenth is an error of `db`, the others are of `web`.
 async fn log(node: &Process, numbers: Range<u32>) {
@@ -235,6 +236,50 @@ async fn the_history_of_0_5_is_packed_and_that_release_starts_beside_packed_file
     }
 }
 
+/// Lines with a level, in all combinations of what loggers write before it. Each ends with its number.
+fn generated_formats() -> Vec<String> {
+    const TIMES: &str = "|2027-01-05 09:12:01,402 |[2027-01-05T09:12:01Z] |09:12:01 |2027-01-05T09:12:01Z web shop[7]: |\
+        2027-01-05T09:12:01.4Z stderr F ";
+    const NAMES: &str = "|shop:|shop.|- shop - |/srv/shop/pay.py:12 |- /srv/pay.py[line:12] - |/srv/pay.py:12:|\"shop\" |'shop' |\
+        `shop` |web shop pay |[main] |(shop/pay) |10.0.0.7 |pid=7 ";
+    const LEVELS: &str = "ERROR |ERROR: |ERROR:|[ERROR] |[error] |[error    ] |[CRITICAL] |ERROR/MainProcess] ";
+    let mut lines = Vec::new();
+    for time in TIMES.split('|') {
+        for name in NAMES.split('|') {
+            for level in LEVELS.split('|') {
+                lines.push(format!("{time}{name}{level}card declined #{}.", lines.len()));
+            }
+        }
+    }
+    lines
+}
+
+#[tokio::test]
+async fn a_line_that_an_earlier_release_reads_as_an_error_is_still_an_error() {
+    let (lab, lines) = (Lab::default(), generated_formats());
+    let file = lab.write("lines", &lines.join("\n"));
+    let errors_of = async |name: &str, program: &Path| {
+        let node = lab.node(name).program(program).start().await;
+        let published = node.run(&format!("pub logging app --lines {}", file.display())).await;
+        published.expect(0, &[]);
+        // The command reads levels, too, so it is of the same release.
+        let mut search = Command::new(program);
+        search
+            .env_clear()
+            .args(["--node", &node.url(), "logs", "-p", "err", "-n", "1000"]);
+        let found = Finished::of(&mut search).await.stdout;
+        let has = |number: &usize| found.contains(&format!("declined #{number}."));
+        Vec::from_iter((0..lines.len()).filter(has))
+    };
+    let errors = errors_of("new", &find_built("bellwether")).await;
+    for (number, earlier) in earlier_releases([0, 6, 0]..).iter().enumerate() {
+        let mut lost = errors_of(&format!("old{number}"), earlier).await;
+        assert!(lost.len() > lines.len() / 2, "{}", lost.len());
+        lost.retain(|number| !errors.contains(number));
+        assert_eq!(Vec::from_iter(lost.iter().map(|number| &*lines[*number])), [""; 0]);
+    }
+}
+
 #[tokio::test]
 async fn nodes_that_cannot_filter_give_the_same_lines() {
     for earlier in earlier_releases(..[0, 5, 0]) {
@@ -413,7 +458,7 @@ async fn nodes_that_read_only_the_wrapping_give_the_same_lines() {
         let a = lab.node("a").start().await;
         let b = lab.node("b").program(&earlier).seed(a.mesh()).start().await;
         expect_lines_as_written(&a, &b).await;
-        let mut of_release = tokio::process::Command::new(&earlier);
+        let mut of_release = Command::new(&earlier);
         of_release
             .env_clear()
             .args(["logs", "--node", &b.url(), "-g", "waiting", "-n", "1"]);

@@ -2,6 +2,7 @@
 //!
 //! A head has a time, ids, names, and groups in brackets. Its level stands out by capitals, brackets, tabs or a colon. The head
 //! ends at a quote, a path or a sentence, so a request for `/error`, or a text that mentions an error, has no level.
+//! Loggers that write a path or a quote before the level are left to [`level_in_first_words`].
 
 use bellwether_message::Severity::{self, Error, Info, Warning};
 
@@ -12,6 +13,9 @@ use super::times::MONTHS;
 const HEAD_BYTES: usize = 160;
 /// Plain words between a time and a level, such as the names of a host and a logger. Further words are a sentence.
 const MAX_NAMES: u8 = 2;
+/// Words after the beginning of a time among which a level is looked for: `2026-12-23 03:00:00,123 - shop - ERROR` has six.
+const FIRST_WORDS: usize = 6;
+const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
 /// The level that a plain line states.
@@ -43,6 +47,49 @@ pub(super) fn level_of(line: &str) -> Option<Severity> {
     None
 }
 
+/// The level of a line whose head has none: capitals or brackets in the first word, or in the first words of a line that
+/// begins with a time. Whatever precedes the level is passed over, except in an access log, where strangers choose the words.
+pub(super) fn level_in_first_words(line: &str) -> Option<Severity> {
+    let has_time = line
+        .trim_start_matches('[')
+        .starts_with(|first: char| first.is_ascii_digit());
+    let (mut previous, mut rest) = ("", line.trim_start());
+    for _ in 0..if has_time { FIRST_WORDS } else { 1 } {
+        let (word, after) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+        rest = after.trim_start();
+        let is_request = METHODS.contains(&previous.trim_start_matches('"')) && word.contains('/');
+        let is_client = is_address(word) && rest.starts_with("- ");
+        // `log_level: ERROR`
+        let is_value = previous.ends_with(':') && rest.is_empty();
+        if is_request || is_client || is_value {
+            return None;
+        }
+        // structlog pads the word within its brackets.
+        let enclosed = word.strip_prefix('[');
+        let level = match enclosed.and_then(|word| word.strip_suffix(']').or(rest.starts_with(']').then_some(word))) {
+            Some(word) => of_word(word),
+            None => {
+                let of_celery = word.split_once('/').filter(|_| word.ends_with(']'));
+                let parts = word
+                    .split(['[', ']', ':', '.', '|'])
+                    .chain(of_celery.map(|(level, _)| level));
+                parts
+                    .filter(|part| part.bytes().all(|byte| byte.is_ascii_uppercase()))
+                    .find_map(of_word)
+            }
+        };
+        if level.is_some() {
+            return level;
+        }
+        previous = word;
+    }
+    None
+}
+
+fn is_address(word: &str) -> bool {
+    word.starts_with(|first: char| first.is_ascii_digit()) && word.bytes().filter(|byte| *byte == b'.').count() == 3
+}
+
 fn is_separator(byte: u8) -> bool {
     matches!(
         byte,
@@ -65,8 +112,7 @@ struct Seen {
 impl Seen {
     /// Takes a word that is no level. Returns `None` if the head has ended.
     fn pass(&mut self, Word { text, after, .. }: &Word<'_>) -> Option<()> {
-        let is_address = || text.bytes().filter(|byte| *byte == b'.').count() == 3;
-        if text.starts_with(|first: char| first.is_ascii_digit()) && !is_address() {
+        if text.starts_with(|first: char| first.is_ascii_digit()) && !is_address(text) {
             self.has_time = true;
         } else if *text == "PHP" {
             (self.has_time, self.is_of_php) = (true, true);
