@@ -435,6 +435,31 @@ async fn a_failed_job_logs_its_last_errors_and_its_alert_has_only_the_exit_code(
 }
 
 #[tokio::test]
+async fn a_job_keeps_its_terminal_and_the_order_of_both_outputs_in_one_file() {
+    let lab = Lab::default();
+    let a = lab.node("a").with_integration().start().await;
+    let run = async |job: &str, redirections: &str| {
+        let line = format!(
+            "bellwether --node {} run backup -- sh -c '{job}' {redirections}",
+            a.http()
+        );
+        Finished::of(shell(&line).current_dir(lab.folder())).await
+    };
+    let job = "for n in $(seq 200); do echo $n; echo no$n >&2; done; exit 3";
+    run(job, ">>both 2>&1").await.expect(3, &[]);
+    let in_order = String::from_iter((1..=200).map(|number| format!("{number}\nno{number}\n")));
+    assert_eq!(fs::read_to_string(lab.folder().join("both")).unwrap(), in_order);
+    run(job, ">output 2>errors").await.expect(3, &[]);
+    let logs = a.run("logs -u backup --format json").await.stdout;
+    let [shared, apart] = Vec::from_iter(logs.lines())[..] else {
+        panic!("{logs}")
+    };
+    assert!(shared.contains("not quoted") && apart.contains("no200"), "{logs}");
+    // Each opening of this file makes a new terminal.
+    run("test -t 2", "2>/dev/ptmx").await.expect(0, &[]);
+}
+
+#[tokio::test]
 async fn run_ends_with_its_job_and_a_child_of_the_job_goes_on_writing() {
     let lab = Lab::default();
     let a = lab.node("a").with_integration().start().await;

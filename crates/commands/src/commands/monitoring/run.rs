@@ -53,9 +53,9 @@ impl Run {
     pub(crate) fn run(self) -> Result<(), Failure> {
         block_on(async {
             let (mut signals, began) = (StopSignals::new()?, Instant::now());
-            let mut lines = Vec::new();
+            let (mut lines, reads_errors) = (Vec::new(), errors::may_be_read());
             let (code, output) = match self
-                .execute(&mut signals, &mut lines)
+                .execute(&mut signals, reads_errors.then_some(&mut lines))
                 .await
                 .map(|exit| (exit.code(), exit.signal().unwrap_or(0)))
             {
@@ -86,7 +86,12 @@ impl Run {
             }
             // Without a record of its own, the page of this run would quote an earlier run.
             if lines.is_empty() {
-                lines.push(format!("{output}, with nothing on standard error"));
+                lines.push(match reads_errors {
+                    true => format!("{output}, with nothing on standard error"),
+                    false => format!(
+                        "{output}; its errors went to a terminal, or to the file with its output, and are not quoted"
+                    ),
+                });
             }
             let error = (code != 0).then(|| lines.join("\n"));
             let report = json!({"component": self.name, "status": status, "details": details});
@@ -105,12 +110,17 @@ impl Run {
         })
     }
 
-    /// Runs the job, and leaves the last lines of its standard error in `lines`.
-    async fn execute(&self, signals: &mut StopSignals, lines: &mut Vec<String>) -> io::Result<ExitStatus> {
+    /// Runs the job, and leaves the last lines of its standard error in `lines`. Without `lines`, the job inherits standard error.
+    async fn execute(&self, signals: &mut StopSignals, lines: Option<&mut Vec<String>>) -> io::Result<ExitStatus> {
         let mut job = Command::new(&self.command[0]);
-        let mut child = job.args(&self.command[1..]).stderr(Stdio::piped()).spawn()?;
-        let (pipe, ended) = (child.stderr.take().expect("it is piped"), CancellationToken::new());
-        let passing = tokio::spawn(errors::pass_on(pipe, ended.clone()));
+        let stderr = if lines.is_some() {
+            Stdio::piped()
+        } else {
+            Stdio::inherit()
+        };
+        let mut child = job.args(&self.command[1..]).stderr(stderr).spawn()?;
+        let (pipe, ended) = (child.stderr.take(), CancellationToken::new());
+        let passing = pipe.map(|pipe| tokio::spawn(errors::pass_on(pipe, ended.clone())));
         let exit = loop {
             let signal = tokio::select! {
                 // The signal that has ended the job must not also cut its last lines off.
@@ -127,9 +137,11 @@ impl Run {
             }
         };
         ended.cancel();
-        tokio::select! {
-            last = passing => *lines = last.unwrap_or_default(),
-            _ = signals.next() => {}
+        if let Some((passing, lines)) = passing.zip(lines) {
+            tokio::select! {
+                last = passing => *lines = last.unwrap_or_default(),
+                _ = signals.next() => {}
+            }
         }
         exit
     }

@@ -1,7 +1,9 @@
 //! Passes the standard error of a job on unchanged, and keeps its last lines.
 
-use std::io;
-use std::os::fd::OwnedFd;
+use std::fs::File;
+use std::io::{self, IsTerminal};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::pin::pin;
 use std::process::{Command, Stdio};
@@ -20,6 +22,17 @@ const KEPT_LINES: usize = 40;
 const READ_BYTES: usize = 1024 * 1024;
 /// How long the pipe is read after the end of the job. A filter, as in `exec 2> >(tee log >&2)`, writes the last line only then.
 const LINGER: Duration = Duration::from_millis(250);
+
+/// Whether the job's standard error may become a pipe. A pipe would take a terminal away from the job, and would change the order
+/// of the lines in a file that has both outputs.
+pub(super) fn may_be_read() -> bool {
+    let regular_file = |output: BorrowedFd<'_>| {
+        let file = File::from(output.try_clone_to_owned().ok()?).metadata().ok()?;
+        file.is_file().then(|| (file.dev(), file.ino()))
+    };
+    let file = regular_file(io::stderr().as_fd());
+    !io::stderr().is_terminal() && (file.is_none() || file != regular_file(io::stdout().as_fd()))
+}
 
 /// Returns the last lines when the pipe is closed, or soon after the job has `ended`.
 pub(super) async fn pass_on(mut pipe: ChildStderr, ended: CancellationToken) -> Vec<String> {
