@@ -18,6 +18,8 @@ use crate::template::level;
 const SUBSCRIPTIONS: &str = "subscription_health";
 /// First level of the other name of a store's topic: `store_health:{store}`.
 const STORES: &str = "store_health";
+/// First level of the topic with the summary of a store's subscriptions: `health_summary:{store}`.
+const SUMMARIES: &str = "health_summary";
 /// Last level of a store's topic: `{store}:health`.
 const HEALTH: &str = "health";
 /// First level of `cluster:health`, which does not name a store.
@@ -43,6 +45,14 @@ pub fn subscription_topic(topic: &str, payload: &[u8]) -> Option<String> {
         level(store),
         level(name.unwrap_or_default())
     ))
+}
+
+/// The topics whose messages tell of a store's subscription: its own topic, that of the store, and that of the store's summary.
+pub fn topics_about(store: &str, subscription: &str) -> impl Iterator<Item = String> {
+    let store = level(store);
+    let of_store = Some(format!("{store}:{HEALTH}")).filter(|topic| store_of(topic).is_some());
+    let own = format!("{SUBSCRIPTIONS}:{store}:{}", level(subscription));
+    [own, format!("{SUMMARIES}:{store}")].into_iter().chain(of_store)
 }
 
 /// The store whose topic this is.
@@ -109,6 +119,19 @@ impl StoreHealthSelection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_health_of_the_cluster_is_no_topic_of_a_store_of_that_name() {
+        let topics = |store| Vec::from_iter(topics_about(store, "mail")).join(" ");
+        assert_eq!(
+            topics("main"),
+            "subscription_health:main:mail health_summary:main main:health"
+        );
+        assert_eq!(
+            topics("cluster"),
+            "subscription_health:cluster:mail health_summary:cluster"
+        );
+    }
 
     #[test]
     fn a_dashboard_of_subscriptions_also_receives_the_health_of_their_stores() {

@@ -7,6 +7,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::catalogue::Message;
 use bellwether::catalogue::families::raw::SubscriptionHealth;
+use bellwether::catalogue::store_health::topics_about;
 use bellwether::config::StoreMonitoring;
 use bellwether::subscription_health::{Emission, PastChange, SubscriptionRecord};
 use bellwether::{Instance, Node};
@@ -81,11 +82,9 @@ struct Subscription {
     emission: Emission,
 }
 
-/// Whether the denials of a client leave it the name and the errors of a subscription. These are also learnt from the topic of its
-/// store.
+/// Whether the denials of a client leave it the name and the errors of a subscription.
 pub(crate) fn may_see(caller: &Caller, store: &str, name: &str) -> bool {
-    let topics = [format!("subscription_health:{store}:{name}"), format!("{store}:health")];
-    !topics.iter().any(|topic| caller.is_denied(Instance::Health, topic))
+    !topics_about(store, name).any(|topic| caller.is_denied(Instance::Health, &topic))
 }
 
 pub(crate) async fn stores(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {

@@ -105,6 +105,7 @@ async fn no_route_names_a_subscription_whose_health_is_denied() {
             "health:subscription_health:main:salaries",
             "health:store_health:main",
             "health:main:health",
+            "health:health_summary:*",
         ] {
             assert!(!shows(&denied(permission)).await, "{path}, {permission}");
         }
