@@ -1,5 +1,6 @@
 //! A message that a client publishes, whatever protocol and format it used.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -296,7 +297,9 @@ pub(crate) fn check_message(
     draft.headers.remove(APPENDED_AS);
     session.caller().may_publish(instance, draft.topic.as_str())?;
     stamp(session.caller(), draft)?;
-    check_resolution(node, session.caller(), instance, &draft.payload)?;
+    if let Some(marked) = check_resolution(node, session.caller(), (instance, &draft.event), &draft.payload)? {
+        draft.payload = marked;
+    }
     draft.check(node.max_payload_bytes(instance))?;
     node.event_types().name_version(instance, draft);
     if draft.content_type.is_json() {
@@ -402,21 +405,42 @@ pub fn check_not_of_process(node: &Node, instance: Instance, topic: &Topic) -> R
     Err(Refusal::new(Reason::ReservedTopic, words))
 }
 
-/// Refuses a message that resolves the failure of a node, unless the client may administer: the mesh would forget that node.
+/// Returns the payload to publish instead, if a client without the right `administer` resolves an alert. Its resolution is marked
+/// as proposed, so that no node forgets a member for it. Nodes up to 0.7.0 know no such mark: the field `resolution`, which they
+/// read, stays only for an alert that is known to be no `node_failure`.
 ///
 /// # Errors
-/// [`Reason::Denied`]
-pub fn check_resolution(node: &Node, caller: &Caller, instance: Instance, payload: &[u8]) -> Result<(), Refusal> {
-    if instance != Instance::Alerts || caller.has_administer_permission() {
-        return Ok(());
+/// [`Reason::Denied`] if the alert is known to be a `node_failure`.
+pub fn check_resolution(
+    node: &Node,
+    caller: &Caller,
+    (instance, event): (Instance, &str),
+    payload: &[u8],
+) -> Result<Option<Vec<u8>>, Refusal> {
+    const RESOLUTION: &str = "resolution";
+    if instance != Instance::Alerts || event != "alert_acknowledged" || caller.has_administer_permission() {
+        return Ok(None);
     }
-    let ack = alert::fields("alert_acknowledged", payload);
-    let resolved = ack["alert_id"].as_str().filter(|_| !ack["resolution"].is_null());
-    let words = "to resolve `node_failure` makes the mesh forget the node, and so needs the permission `administer`";
-    match resolved.is_some_and(|id| node.alerts().may_be_node_failure(id)) {
-        true => Err(Refusal::new(Reason::Denied, words)),
-        false => Ok(()),
+    // As the nodes read it.
+    let ack = alert::fields(event, payload);
+    if ack[RESOLUTION].is_null() {
+        return Ok(None);
     }
+    let is_failure = ack["alert_id"]
+        .as_str()
+        .and_then(|id| node.alerts().is_node_failure(id));
+    if is_failure == Some(true) {
+        let words =
+            "to resolve `node_failure` makes the mesh forget the node, and so needs the permission `administer`";
+        return Err(Refusal::new(Reason::Denied, words));
+    }
+    let bad_json = |err| Refusal::new(Reason::BadJson, format!("the acknowledgement is no JSON object: {err}"));
+    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(payload).map_err(bad_json)?;
+    if let Some(resolution) = fields.remove(RESOLUTION) {
+        fields.insert("proposed_resolution".to_owned(), resolution);
+        fields.extend(is_failure.map(|_| (RESOLUTION.to_owned(), resolution)));
+    }
+    serde_json::to_vec(&fields).map(Some).map_err(bad_json)
 }
 
 #[cfg(test)]

@@ -37,6 +37,8 @@ pub(crate) struct DraftBuilder {
     last: (Vec<u8>, Option<Instance>),
     /// Version of the policy that permits to publish on the last subject; 0: not checked yet.
     pub(crate) permitted_by: u64,
+    /// What is published instead of the payload of the prepared message.
+    pub(crate) changed_payload: Option<Vec<u8>>,
     is_plain: bool,
     /// Whether the last subject is [too long for a topic](crate::long_subject).
     pub(crate) is_long: bool,
@@ -50,6 +52,7 @@ impl DraftBuilder {
             topics: HashMap::default(),
             last: (Vec::new(), None),
             permitted_by: 0,
+            changed_payload: None,
             is_plain: false,
             is_long: false,
             naming,
@@ -126,6 +129,7 @@ impl DraftBuilder {
 
     /// The prepared draft, with the payload.
     pub(crate) fn complete(&mut self, payload: &[u8]) -> &Draft {
+        let payload = self.changed_payload.as_deref().unwrap_or(payload);
         if self.draft.payload.capacity() > MAX_KEPT_BYTES && payload.len() < MAX_KEPT_BYTES {
             self.draft.payload = Vec::new();
         }

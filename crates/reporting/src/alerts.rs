@@ -14,12 +14,11 @@ use std::time::Duration;
 use crate::context::{LivingMembers, Part};
 #[doc(inline)]
 pub use crate::rules::alert_book::{AffectedNode, AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
-use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, Ongoing, SharedRecord};
+use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, Ongoing, SharedRecord, is_node_failure};
 use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS, key};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Life, Mesh};
 #[doc(inline)]
 pub use bellwether_message::views::{NewSilence, Selector, Silence, SilenceChange, SilenceState};
 use bellwether_message::{Epoch, NodeId, Source};
@@ -402,18 +401,11 @@ impl Alerts {
         self.state().book.lock().unlisted(id_or_key)
     }
 
-    /// Whether an id or key names an alert `node_failure`, whose resolution makes the mesh forget the node. A program's alert
-    /// with the key of a member counts, too. While a member is down, an alert that this node does not know may be one.
+    /// Whether an id or key names an alert `node_failure`; `None` if this node does not know the alert.
     #[doc(hidden)]
-    pub fn may_be_node_failure(&self, id_or_key: &str) -> bool {
-        let mut members = self.node.mesh().into_iter().flat_map(Mesh::lives);
-        match self.one(id_or_key).or_else(|| self.unlisted(id_or_key)) {
-            Some(alert) => {
-                Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) == Some(Kind::NodeFailure)
-                    || members.any(|member| *alert.key == key(NODE_FAILURE, member.node.as_str()))
-            }
-            None => members.any(|member| member.life == Life::Down),
-        }
+    pub fn is_node_failure(&self, id_or_key: &str) -> Option<bool> {
+        let alert = self.one(id_or_key).or_else(|| self.unlisted(id_or_key))?;
+        Some(is_node_failure(&alert.key))
     }
 
     /// See [`AlertBook::has_ended`].
@@ -435,20 +427,29 @@ impl Alerts {
         note: Option<&str>,
         resolution: Option<&str>,
     ) -> Result<(), PublishTypedError> {
-        let publish = |alert_id: &str, resolution: Option<&str>| {
-            let mut ack = AlertAck::new(alert_id, by).node(self.node.id());
-            ack.ack_note = note.map(str::to_owned);
-            ack.resolution = resolution.map(str::to_owned);
-            let id = self.node.publish_typed(&ack, None)?;
+        let mut ack = AlertAck::new(alert_id, by);
+        (ack.ack_note, ack.resolution) = (note.map(str::to_owned), resolution.map(str::to_owned));
+        self.publish_acknowledgement(ack)
+    }
+
+    /// Like [`acknowledge`](Self::acknowledge), with the fields of the message.
+    #[doc(hidden)]
+    pub fn publish_acknowledgement(&self, ack: AlertAck) -> Result<(), PublishTypedError> {
+        let publish = |ack: &AlertAck| {
+            let id = self.node.publish_typed(ack, None)?;
             apply_own(&self.node, id.seq);
             Ok(())
         };
-        let known = self.one(alert_id);
-        let by_key = known.as_ref().filter(|alert| alert.key == alert_id);
-        publish(by_key.map_or(alert_id, |alert| &alert.alert_id), resolution)?;
+        let (known, mut ack) = (self.one(&ack.alert_id), ack.node(self.node.id()));
+        if let Some(by_key) = known.as_ref().filter(|alert| alert.key == ack.alert_id) {
+            ack.alert_id.clone_from(&by_key.alert_id);
+        }
+        publish(&ack)?;
+        (ack.resolution, ack.proposed_resolution) = (None, None);
         for other in known.iter().flat_map(|alert| self.paged_with(alert)) {
+            ack.alert_id = other.alert_id;
             // If this fails, the alert stays open, as everybody can see.
-            let _: Result<(), PublishTypedError> = publish(&other.alert_id, None);
+            let _: Result<(), PublishTypedError> = publish(&ack);
         }
         Ok(())
     }

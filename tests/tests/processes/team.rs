@@ -4,10 +4,13 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use bellwether_tests::deadline::{eventually, patiently};
+use bellwether_tests::deadline::{eventually, patiently, soon};
 use bellwether_tests::environment::earlier_releases;
-use bellwether_tests::program::{Finished, bellwether};
+use bellwether_tests::program::{Finished, bellwether, find_built};
 use bellwether_tests::{Lab, Process, WebhookReceiver, port, wait_until_linked};
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 /// A person who uses the team listener of one node.
 struct Colleague {
@@ -259,4 +262,95 @@ async fn a_block_names_a_node_of_release_0_5() {
         blocked.stderr.contains("still serve `ann`: old")
     })
     .await;
+}
+
+/// Publishes the resolution of an alert by the route, by `pub` and by NATS.
+async fn resolve_by_all_ways(node: &Process, ids: [&str; 3]) {
+    node.run(&format!("ack {} --resolution gone", ids[0])).await;
+    let message = |id| format!(r#"{{"alert_id":"{id}","ack_by":"eve","resolution":"gone"}}"#);
+    node.run(&format!(
+        "pub alerts acknowledgements {} --event alert_acknowledged",
+        message(ids[1])
+    ))
+    .await;
+    let (headers, payload) = (
+        "NATS/1.0\r\nBellwether-Event: alert_acknowledged\r\n\r\n",
+        message(ids[2]),
+    );
+    let sizes = format!("{} {}", headers.len(), headers.len() + payload.len());
+    let mut nats = TcpStream::connect(node.nats()).await.unwrap();
+    let text = format!(
+        "CONNECT {{\"headers\":true}}\r\nHPUB alerts.acknowledgements {sizes}\r\n{headers}{payload}\r\nPING\r\n"
+    );
+    nats.write_all(text.as_bytes()).await.unwrap();
+    let mut lines = BufReader::new(nats).lines();
+    while soon("an answer", lines.next_line())
+        .await
+        .unwrap()
+        .is_some_and(|line| line != "PONG")
+    {}
+}
+
+#[tokio::test]
+async fn no_release_takes_the_resolution_of_a_failure_from_a_client_that_may_not_administer() {
+    let mut programs = earlier_releases([0, 7, 0]..);
+    programs.push(find_built("bellwether"));
+    for program in programs {
+        let lab = Lab::default();
+        let config = lab.write("a.toml", "access.anonymous = ['look', 'publish *']");
+        let a = lab
+            .node("a")
+            .config(&config)
+            .with_integration()
+            .with_nats()
+            .start()
+            .await;
+        let b = lab.node("b").program(&program).with_integration().seed(a.mesh());
+        let b = b.start().await;
+        wait_until_linked(&[&a, &b]).await;
+        let raise = async |id: &str, key: &str| {
+            let alert = json!({"alert_id": id, "severity": "critical", "title": "t", "source": "s", "context": {"alert_key": key}});
+            b.run(&format!(
+                "pub alerts system_alerts:critical {alert} --event system_alert"
+            ))
+            .await
+            .expect(0, &[]);
+        };
+        let is_resolved = async |node: &Process, id: &str| {
+            let alert = node.client().await.get(&format!("/v1/alerts/{id}")).await.json();
+            alert["state"].as_str().map(|state| state == "cleared")
+        };
+        let until_both = async |id: &str, expected: bool| {
+            for node in [&a, &b] {
+                patiently(id, async || is_resolved(node, id).await == Some(expected)).await;
+            }
+        };
+
+        // The node a does not know these alerts yet.
+        let (failures, others) = (["f1", "f2", "f3"], ["o1", "o2", "o3"]);
+        resolve_by_all_ways(&a, failures).await;
+        resolve_by_all_ways(&a, others).await;
+        for (failure, other) in failures.into_iter().zip(others) {
+            raise(failure, &format!("node_failure:{failure}")).await;
+            raise(other, other).await;
+            until_both(other, true).await;
+            until_both(failure, false).await;
+        }
+
+        // Now it knows them.
+        resolve_by_all_ways(&a, failures).await;
+        let known = ["k1", "k2", "k3"];
+        for id in known {
+            raise(id, id).await;
+            until_both(id, false).await;
+        }
+        resolve_by_all_ways(&a, known).await;
+        for (failure, id) in failures.into_iter().zip(known) {
+            until_both(id, true).await;
+            until_both(failure, false).await;
+        }
+
+        b.run("ack f1 --resolution gone").await.expect(0, &[]);
+        until_both("f1", true).await;
+    }
 }

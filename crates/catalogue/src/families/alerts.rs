@@ -96,6 +96,8 @@ messages! {
             ack_note: String as "ack_message" => "looking",
             /// How the problem was solved.
             resolution: String => "restarted",
+            /// The resolution of a client without the right `administer`. It ends any alert except `node_failure`.
+            proposed_resolution: String => "restarted",
             /// The node where the alert was acknowledged.
             node: crate::NodeName,
         }

@@ -11,6 +11,7 @@ use axum::response::Response;
 use bellwether::alerts::{Paging, Verdict};
 use bellwether::catalogue::Reason as Violation;
 use bellwether::catalogue::alert::severity_topics;
+use bellwether::catalogue::families::alerts::AlertAck;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
@@ -162,11 +163,19 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     client.spend(body.len())?;
     let mut ack = Acknowledgement::parse(parse_json(&body)?, client.token_name())?;
     let alerts = api.node.alerts();
-    let would_forget = |_: &mut String| !client.has_administer_permission() && alerts.may_be_node_failure(&alert_id);
-    let refused = ack.resolution.take_if(would_forget);
-    let hint = refused.is_some().then(|| NOT_RESOLVED.to_owned());
-    ack.note = ack.note.or(refused);
-    alerts.acknowledge(&alert_id, &ack.by, ack.note.as_deref(), ack.resolution.as_deref())?;
+    let (mut message, mut hint) = (AlertAck::new(&*alert_id, &*ack.by), None);
+    message.resolution = ack.resolution.clone();
+    if ack.resolution.is_some() && !client.has_administer_permission() {
+        // As `check_resolution` does, but the request still acknowledges a `node_failure`.
+        let is_failure = alerts.is_node_failure(&alert_id);
+        message.resolution.take_if(|_| is_failure != Some(false));
+        if is_failure == Some(true) {
+            (ack.note, hint) = (ack.note.or(ack.resolution.take()), Some(NOT_RESOLVED.to_owned()));
+        }
+        message.proposed_resolution = ack.resolution.clone();
+    }
+    message.ack_note = ack.note.clone();
+    alerts.publish_acknowledgement(message)?;
     api.node.all_stored(Instance::Alerts).await?;
     let resolved = || alerts.unlisted(&alert_id).filter(|alert| alert.resolution.is_some());
     let may_read = |alert: &AlertView| {

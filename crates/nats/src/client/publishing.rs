@@ -377,7 +377,8 @@ impl Client {
                 false => self.drafts.permitted_by = self.rights.version,
             }
         }
-        check_resolution(&self.server.node, session.caller(), instance, message.payload)
+        let tag = (instance, &*self.drafts.draft().event);
+        self.drafts.changed_payload = check_resolution(&self.server.node, session.caller(), tag, message.payload)
             .map_err(|refusal| refused(refusal.words()))?;
         self.drafts.name_version(&self.server.node, instance);
         if self.drafts.is_json() {

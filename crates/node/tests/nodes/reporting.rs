@@ -122,18 +122,22 @@ async fn joins_and_leaves_are_reported_once_per_observer_and_raise_no_alert() {
 }
 
 #[tokio::test]
-async fn a_programs_alert_with_the_key_of_a_member_is_guarded_like_its_failure() {
+async fn a_service_that_is_forgotten_at_the_start_stays_forgotten() {
     let lab = Lab::default();
-    let a = reporting_node(&lab, "a", &[]).await;
-    let b = reporting_node(&lab, "b", &[&a]).await;
-    let [a, _b] = linked([a, b]).await;
-    for (host, is_guarded) in [("b", true), ("db-1", false)] {
-        let key = format!("node_failure:{host}");
-        let context = json!({"alert_key": key, "observed": format!("{host}/1")});
-        a.integration().broadcast_alert("x", "critical", "m", context).unwrap();
-        until("the alert is known", || a.alerts().is_raised(&key)).await;
-        assert_eq!(a.alerts().may_be_node_failure(&key), is_guarded, "{host}");
-    }
+    let start = async || {
+        let node = lab
+            .without_secret("a")
+            .integration(|integration| integration.enabled = true);
+        node.start().await.unwrap()
+    };
+    let a = start().await;
+    a.integration()
+        .broadcast_health_update("shop", "healthy", json!({}))
+        .unwrap();
+    a.shutdown().await;
+    // On this one thread, no task of the node has run yet.
+    let a = start().await;
+    assert_eq!(Vec::from_iter(a.services().forget("shop", None).await.forgotten), ["a"]);
 }
 
 #[tokio::test]

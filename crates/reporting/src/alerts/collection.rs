@@ -183,7 +183,10 @@ fn apply(state: &AlertsState, envelope: &Envelope, is_own: bool) {
                     None => published_at,
                 };
                 let alert_id = ack.alert_id.clone();
-                book.on_acknowledged(&alert_id, acknowledgement(ack, at), now);
+                match ack.proposed_resolution.is_some() {
+                    true => book.on_proposed(&alert_id, acknowledgement(ack, at), now),
+                    false => book.on_acknowledged(&alert_id, acknowledgement(ack, at), now),
+                }
             }
         }
         "alert_escalated" => {
@@ -285,7 +288,10 @@ impl Arrival<'_> {
 
 fn acknowledgement(ack: AlertAck, at: Moment) -> Acknowledgement {
     Acknowledgement {
-        resolution: ack.resolution.filter(|resolution| !resolution.trim().is_empty()),
+        resolution: ack
+            .proposed_resolution
+            .or(ack.resolution)
+            .filter(|resolution| !resolution.trim().is_empty()),
         by: ack.ack_by,
         note: ack.ack_note,
         at,

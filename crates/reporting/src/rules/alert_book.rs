@@ -14,6 +14,8 @@
 //! - **Escalation levels** only rise, so the higher of two escalations wins.
 //! - **A clear** ends the alerts with its key that were published before it, and an acknowledgement with a resolution
 //!   the alert that it covers. Later ones are new alerts.
+//! - **The resolution of a `node_failure`** makes the mesh forget the member. So it counts only if it was made after the
+//!   failure, and is not just [proposed](AlertBook::on_proposed).
 //! - **A recovery** ends the failure of one node. An alert about several nodes is over when all have recovered, and is
 //!   open again if a further node fails after its acknowledgement.
 //! - **Without a message on `alerts`**, only a [health report](AlertBook::on_health_report) and the
@@ -46,12 +48,12 @@ pub use bellwether_message::Severity;
 use bellwether_message::{Digest, Epoch, NodeId, Source};
 use bellwether_text::shortened;
 
-pub(crate) use self::alert::FINGERPRINT;
 use self::alert::compared_key;
 pub use self::alert::{
     Acknowledgement, Alert, AlertState, Escalation, MAX_ALERT_ID_BYTES, MAX_CONTEXT_BYTES, MAX_KEY_BYTES,
     MAX_TEXT_BYTES, Moment,
 };
+pub(crate) use self::alert::{FINGERPRINT, is_node_failure};
 use self::entry::Entry;
 use self::index::{Index, Summary};
 use self::record::{Raised, Record};
@@ -105,6 +107,7 @@ pub struct AlertBook {
 #[derive(Debug)]
 enum EarlyUpdate {
     Acknowledged(Acknowledgement),
+    Proposed(Acknowledgement),
     Escalated(Level),
 }
 
@@ -138,23 +141,14 @@ impl AlertBook {
 
     /// A number for the id of the next alert with this key about an observation. Nodes that have known the same before a
     /// cut get the same number, so that the alerts of both sides are one incident. Ids in use, as after a resolution,
-    /// are skipped. So are ids that a resolution waits for: a client can compute the id, and must not end the alert in advance.
+    /// are skipped.
     pub fn shared_id(&self, key: &str, observed: &str) -> Option<u64> {
         let mut digest = Digest::default();
         digest.text(observed);
         if let Some(ended_at) = self.records.get(compared_key(key)).and_then(Record::ended_at) {
             ended_at.add_to(&mut digest);
         }
-        let resolves =
-            |update: &EarlyUpdate| matches!(update, EarlyUpdate::Acknowledged(ack) if ack.resolution.is_some());
-        (digest.value()..=u64::MAX).find(|number| {
-            let id = format!("{number:016x}");
-            !self.by_id.contains_key(&id)
-                && !self
-                    .early
-                    .iter()
-                    .any(|(named, update)| *named == id && resolves(update))
-        })
+        (digest.value()..=u64::MAX).find(|number| !self.by_id.contains_key(&format!("{number:016x}")))
     }
 
     /// The key of an alert.
@@ -176,10 +170,15 @@ impl AlertBook {
         if is_counted || has_expired || self.by_id.contains_key(&alert_id) {
             return;
         }
+        let (raised_at, is_failure) = (alert.at, is_node_failure(&key));
         let mut raised = Raised::new(alert, now);
         for (_, update) in self.early.extract_if(.., |(id, _)| *id == alert_id) {
             match update {
+                // Anybody can compute the id of a member's next failure.
+                EarlyUpdate::Acknowledged(ack) | EarlyUpdate::Proposed(ack)
+                    if is_failure && ack.resolution.is_some() && ack.at < raised_at => {}
                 EarlyUpdate::Acknowledged(ack) => raised.join_ack(Some(ack), now),
+                EarlyUpdate::Proposed(ack) => raised.join_ack(Some(ack.proposed_for(&key)), now),
                 EarlyUpdate::Escalated(to) => raised.join_level(to, now),
             }
         }
@@ -203,6 +202,15 @@ impl AlertBook {
                 raised.join_ack(Some(ack), now);
             }
         });
+    }
+
+    /// Records the resolution of a client without the right `administer`. A `node_failure` is only acknowledged by it.
+    pub fn on_proposed(&mut self, id_or_key: &str, ack: Acknowledgement, now: Duration) {
+        let unlisted = || self.unlisted(id_or_key).map(|alert| alert.key);
+        match self.key_of(id_or_key).map(str::to_owned).or_else(unlisted) {
+            Some(key) => self.on_acknowledged(id_or_key, ack.proposed_for(&key), now),
+            None => self.keep_early(id_or_key, EarlyUpdate::Proposed(ack.trimmed())),
+        }
     }
 
     /// Records an escalation published by this node or another. A lower level than the present one has no effect.
@@ -420,10 +428,11 @@ impl AlertBook {
         self.ongoing_of(key).next().is_some()
     }
 
-    /// Whether an alert with this key about this observation is kept that was acknowledged with a resolution.
+    /// Whether the latest alert with this key about this observation was acknowledged with a resolution.
     pub fn is_resolved(&self, key: &str, observed: &str) -> bool {
-        let mut entries = self.entries_of(compared_key(key));
-        entries.any(|entry| entry.resolution().is_some() && entry.latest.alert.observed.as_deref() == Some(observed))
+        let entries = self.entries_of(compared_key(key));
+        let about = entries.filter(|entry| entry.latest.alert.observed.as_deref() == Some(observed));
+        about.last().is_some_and(|entry| entry.resolution().is_some())
     }
 
     fn entries(&self) -> impl Iterator<Item = Entry<'_>> {

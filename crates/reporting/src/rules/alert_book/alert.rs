@@ -206,10 +206,23 @@ impl Acknowledgement {
         self.order() < other.order()
     }
 
+    /// What a proposed resolution does to the alert with this key.
+    pub(super) fn proposed_for(mut self, key: &str) -> Self {
+        let refused = self.resolution.take_if(|_| is_node_failure(key));
+        self.note = self.note.or(refused);
+        self
+    }
+
     fn order(&self) -> (bool, Option<&str>, &str, Option<&str>, Reverse<Moment>) {
         let (resolution, note) = (self.resolution.as_deref(), self.note.as_deref());
         (resolution.is_none(), resolution, &self.by, note, Reverse(self.at))
     }
+}
+
+/// Whether the resolution of an alert with this key could make a node forget a member. A program's alert counts, too: it is one
+/// with the alerts of nodes that have its key.
+pub(crate) fn is_node_failure(key: &str) -> bool {
+    key.split(':').next() == Some(bellwether_catalogue::alert::NODE_FAILURE)
 }
 
 /// The key as the book has it: without what exceeds [`MAX_KEY_BYTES`].

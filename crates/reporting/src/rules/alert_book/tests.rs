@@ -87,8 +87,8 @@ fn clear(book: &mut AlertBook, key: &str, now: Duration) -> usize {
     book.on_cleared(key, published(now), now)
 }
 
-/// Applies events, each after its minute: `0 raise 1 k error` has the id, key and severity of an alert, `3 ack 1 ann`
-/// and `3 resolve 1 ann` who does it, `7 clear k` a key. Also `90 expire`.
+/// Applies events, each after its minute: `0 raise 1 k error` has the id, key and severity of an alert, `3 ack 1 ann`,
+/// `3 resolve 1 ann` and `3 propose 1 ann` who does it, `7 clear k` a key. Also `90 expire`.
 fn apply(book: &mut AlertBook, events: &str) {
     for event in events.split(", ") {
         let words: Vec<&str> = event.split(' ').collect();
@@ -97,6 +97,10 @@ fn apply(book: &mut AlertBook, events: &str) {
             ["raise", id, key, severity] => raise(book, alert(id, key, severity.parse().unwrap(), 5), now),
             ["ack", id, by] => acknowledge(book, id, ack(by), now),
             ["resolve", id, by] => acknowledge(book, id, resolution(by), now),
+            ["propose", id, by] => {
+                let at = published(now);
+                book.on_proposed(id, Acknowledgement { at, ..resolution(by) }, now);
+            }
             ["clear", key] => drop(clear(book, key, now)),
             ["expire"] => drop(book.expire(now)),
             _ => panic!("{event}"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bellwether_message::Timestamp;
 
-use super::alert::{Acknowledgement, Moment, compared_key};
+use super::alert::{Acknowledgement, Moment, compared_key, is_node_failure};
 use super::entry::Entry;
 use super::record::Record;
 use super::{AlertBook, AlertView, EarlyUpdate, in_order};
@@ -26,7 +26,9 @@ impl AlertBook {
         };
         // The resolution of an alert that was evicted waits for that alert.
         let waiting = self.early.iter().filter_map(|(named, update)| match update {
-            EarlyUpdate::Acknowledged(ack) if named == alert_id || named == key => Some(ack),
+            _ if named != alert_id && named != key => None,
+            EarlyUpdate::Acknowledged(ack) => Some(ack),
+            EarlyUpdate::Proposed(ack) if !is_node_failure(key) => Some(ack),
             _ => None,
         });
         let mut acks = self

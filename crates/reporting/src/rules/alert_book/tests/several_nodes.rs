@@ -183,14 +183,33 @@ proptest! {
 }
 
 #[test]
-fn a_resolution_of_a_computed_id_does_not_end_the_next_failure() {
-    let mut book = book();
-    let next_id = |book: &AlertBook| format!("{:016x}", book.shared_id("k", "b/1").unwrap());
-    let computed = next_id(&book);
-    apply(&mut book, &format!("0 ack {computed} ann"));
-    assert_eq!(next_id(&book), computed, "the other side of a cut has this alert");
-    apply(&mut book, &format!("0 resolve {computed} eve"));
-    let id = next_id(&book);
-    apply(&mut book, &format!("1 raise {id} k critical"));
-    assert_eq!(shown(&book), format!("{id} open 1"));
+fn the_failure_of_a_member_is_resolved_only_by_an_administrator_and_only_afterwards() {
+    const RAISE: &str = "raise 1 node_failure:b critical";
+    for (events, expected) in [
+        (format!("1 {RAISE}, 2 resolve 1 ann"), "1 cleared(ann) 1"),
+        (format!("0 resolve 1 ann, 1 {RAISE}"), "1 open 1"),
+        (format!("0 propose 1 eve, 1 {RAISE}"), "1 open 1"),
+        (format!("1 {RAISE}, 2 propose 1 eve"), "1 acknowledged(eve) 1"),
+        // The messages of one node overtake those of another.
+        (format!("2 resolve 1 ann, 1 {RAISE}"), "1 cleared(ann) 1"),
+        (format!("2 propose 1 eve, 1 {RAISE}"), "1 acknowledged(eve) 1"),
+        ("1 raise 1 k error, 2 propose 1 eve".to_owned(), "1 cleared(eve) 1"),
+        ("2 propose 1 eve, 1 raise 1 k error".to_owned(), "1 cleared(eve) 1"),
+    ] {
+        assert_eq!(shown(&after(&events)), expected, "{events}");
+    }
+}
+
+#[test]
+fn the_resolution_of_a_failure_does_not_cover_the_next_failure_of_that_epoch() {
+    let (mut book, key) = (book(), "node_failure:b");
+    let failure = |id| Alert {
+        observed: Some("b/1".to_owned()),
+        ..alert(id, key, Critical, 5)
+    };
+    raise(&mut book, failure("1"), minutes(0));
+    apply(&mut book, "1 resolve 1 ann");
+    assert!(book.is_resolved(key, "b/1"));
+    raise(&mut book, failure("2"), minutes(2));
+    assert!(!book.is_resolved(key, "b/1"));
 }
