@@ -101,6 +101,7 @@ impl ReportingNode {
         let (series, trends) = (metrics::run(state.metrics.clone()), trends::run(state.trends.clone()));
         supervisor.spawn_forever("keep series and trends", both(series, trends));
         subscription_health::spawn(&state.health);
+        services::restore(&state.services);
         let (alerts, services) = (keep_alerts(state.clone()), services::run(state.services.clone()));
         supervisor.spawn_forever("keep alerts and services", both(alerts, services));
         supervisor.spawn_forever("filter log entries", log_bridge::filter_entries(state.logs.clone()));

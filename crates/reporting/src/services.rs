@@ -184,13 +184,17 @@ impl Services {
     }
 }
 
+/// Reads the stored services, before the node answers anybody: a service that was forgotten meanwhile would come back.
+pub(crate) fn restore(node: &ServicesPart) {
+    file::restore(node);
+    asking::answer_nodes(node);
+    deputies::answer_nodes(node);
+    moving::answer_nodes(node);
+}
+
 /// Finds silent services, raises their alerts, and keeps the table on disk and its names at other nodes.
 pub(crate) async fn run(node: ServicesPart) {
     let state = &node.state;
-    asking::answer_nodes(&node);
-    deputies::answer_nodes(&node);
-    moving::answer_nodes(&node);
-    file::restore(&node);
     removing(&node, None, ServiceTable::remove_former_checks);
     let watching = async {
         let (mut ticks, mut alerting) = (node.interval(PERIOD), Alerting::default());

@@ -146,7 +146,8 @@ impl Listeners {
             anyhow::Ok(())
         };
         let outcome = tokio::select! {
-            served = async { tokio::try_join!(http, nats) } => served.map(drop),
+            // NATS first: it reads its stored streams and consumers, which a backup by HTTP includes.
+            served = async { tokio::try_join!(nats, http) } => served.map(drop),
             () = watch_revoked(&mut revoked, &access) => Ok(()),
             () = follow_keys(&node, &access) => Ok(()),
         };
