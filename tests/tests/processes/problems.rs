@@ -33,10 +33,9 @@ const BETWEEN_STARTS: Duration = Duration::from_secs(3);
 /// Scenes that play at once. On a busy machine, further scenes wait.
 static PLAYING: Semaphore = Semaphore::const_new(20);
 /// The rows whose scenes take longest, and so begin first.
-const SLOWEST: [Kind; 16] = {
+const SLOWEST: [Kind; 15] = {
     use Kind::*;
     [
-        BusVolumeHigh,
         StreamCopiesMissing,
         ClockDrift,
         MeshesJoined,

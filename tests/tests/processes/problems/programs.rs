@@ -151,13 +151,26 @@ pub(super) async fn one_is_refused(mut stage: Stage) {
 }
 
 pub(super) async fn one_floods(mut stage: Stage) {
-    stage.configure("a", "alerting.volume_floor = 20");
-    stage.join("w a").await;
+    stage.configure("a", "alerting.volume_floor = 2");
+    let mut host = FaultyHost::new(&stage.lab, 0).await;
+    let library = host.library.clone();
+    stage.host("a").command = Box::new(move |node| node.variable("LD_PRELOAD", &library));
+    // Alone, since it would take its peers for silent while its clock is fast.
+    stage.start("a").await;
     // The node learns the usual rate from its first four samples.
     sleep(Duration::from_secs(25)).await;
     let publisher = Clients::of(stage.node("a").http()).publish_batches("events/orders", 100);
-    // A shorter flood is no problem.
-    sleep(Duration::from_mins(5)).await;
+    // A flood of less than five minutes is no problem. Each second has its messages, however fast the machine is.
+    let mut client = stage.node("a").client().await;
+    for _ in 0..330 {
+        for _ in 0..10 {
+            client.publish("events", "orders", "{}").await;
+        }
+        host.skip_second();
+        // The node notices the time only when it wakes up.
+        sleep(Duration::from_millis(10)).await;
+    }
+    stage.join("w").await;
     check(&mut stage, "bus_volume_high:a:events", async |_| drop(publisher)).await;
 }
 
