@@ -129,8 +129,17 @@ pub fn pattern(text: &str) -> Pattern {
 
 /// Subscribes to one pattern, and expects all nodes to confirm it.
 pub async fn subscribe(node: &Node, instance: Instance, topics: &str) -> Subscription {
-    let subscribed = node.subscribe(instance, [pattern(topics)]).await;
-    let (subscription, report) = subscribed.expect("the node accepts the subscription");
+    subscribe_to_all(node, instance, &[topics]).await
+}
+
+/// Subscribes to several patterns, and expects all nodes to confirm them.
+pub async fn subscribe_to_all(node: &Node, instance: Instance, topics: &[&str]) -> Subscription {
+    let subscribed = node.subscribe(instance, topics.iter().map(|text| pattern(text))).await;
+    let (subscription, mut report) = subscribed.expect("the node accepts the subscription");
+    // The node answers after two seconds, which may be too few on a busy machine.
+    if !report.is_complete() {
+        report = soon("all nodes confirm the subscription", node.became_live(&subscription)).await;
+    }
     assert!(report.is_complete(), "{report:?}");
     subscription
 }

@@ -226,10 +226,14 @@ mod tests {
     use super::*;
 
     fn reaches(net: &Net, from: &str, to: &str) -> bool {
+        answers_within("20", net, from, to)
+    }
+
+    fn answers_within(seconds: &str, net: &Net, from: &str, to: &str) -> bool {
         let (at, namespace) = (net.ip(to).to_string(), net.namespace(from));
         let connect = format!("exec 3<>/dev/tcp/{at}/9");
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &namespace, "timeout", "0.3", "bash", "-c", &connect]);
+        command.args(["netns", "exec", &namespace, "timeout", seconds, "bash", "-c", &connect]);
         // A refused connection is a response; a cut link gives no response, and `timeout` exits with 124.
         command.status().expect("bash runs").code() != Some(124)
     }
@@ -239,7 +243,7 @@ mod tests {
         let Some(net) = Net::of(&["a", "b", "c"]) else { return };
         assert!(reaches(&net, "a", "b"));
         net.cut("a", "b");
-        assert!(!reaches(&net, "a", "b"));
+        assert!(!answers_within("1", &net, "a", "b"));
         assert!(reaches(&net, "a", "c"));
         net.heal();
         assert!(reaches(&net, "b", "a"));

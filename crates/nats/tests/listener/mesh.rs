@@ -224,8 +224,9 @@ async fn a_fast_publisher_is_slowed_down_to_the_speed_of_the_mesh() {
             .collect();
         publisher.send(&text).await;
     }
+    // Each message has its deadline, so the speed of the machine does not count.
     for reader in readers {
-        soon("all messages arrive", reader).await.unwrap();
+        reader.await.unwrap();
     }
 }
 

@@ -17,12 +17,7 @@ async fn an_alert_of_any_type_reaches_the_subscribers_of_its_severity_once() {
     let lab = Lab::default();
     let [a, b] = lab.two_embedded().await;
     a.integration().enable();
-    let subscribe = async |patterns: &[&str]| {
-        let patterns = patterns.iter().map(|text| pattern(text));
-        let (subscription, report) = b.subscribe(Instance::Alerts, patterns).await.unwrap();
-        assert!(report.is_complete());
-        subscription
-    };
+    let subscribe = async |patterns: &[&str]| subscribe_to_all(&b, Instance::Alerts, patterns).await;
     let mut critical = subscribe(&["system_alerts:critical"]).await;
     let mut warnings = subscribe(&["system_alerts:warning", "last"]).await;
     let mut all = subscribe(&["system_alerts:*", "store_failure"]).await;

@@ -93,10 +93,7 @@ pub(crate) fn assert_published(outcome: bellwether::BroadcastOutcome) {
 
 /// Subscribes, and checks that the subscription is live on every node.
 pub(crate) async fn subscribe(node: &Node, instance: Instance, topics: &[&str]) -> Subscription {
-    let patterns = topics.iter().map(|topic| pattern(topic));
-    let (subscription, report) = node.subscribe(instance, patterns).await.unwrap();
-    assert!(report.is_complete(), "{topics:?}: {report:?}");
-    subscription
+    bellwether_tests::embedded::subscribe_to_all(node, instance, topics).await
 }
 
 /// Returns the next message. Ends of feeds are skipped, since nodes may have left.
