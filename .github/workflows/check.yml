@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, lints, programs, scenarios, clients, simulations, planted, deploy, documentation]
+        part: [quick, lints, nodes, programs, scenarios, clients, simulations, deploy, documentation]
     runs-on: ubuntu-24.04
     # As root on Debian, scripts/test installs what the tests need, and can cut links between nodes.
     container:

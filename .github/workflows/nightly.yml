@@ -1,4 +1,4 @@
-# Searches for new faults, with other seeds each night, and compares the Rust packages with the last release.
+# Searches for new faults, with other seeds each night, and runs the checks for before a release.
 name: nightly
 on:
   schedule:
@@ -14,7 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - check-api
+          - test release
           - soak protocol
           - soak nodes
           - soak crowd
@@ -49,8 +49,7 @@ jobs:
             /usr/local/cargo/registry/cache
           key: nightly-${{ matrix.command }}-${{ hashFiles('Cargo.*', '.github/workflows/*', 'scripts/cache', 'scripts/check-api') }}
       - run: apt-get update -qq && apt-get install -y -qq iproute2 nftables python3
-      - if: startsWith(matrix.command, 'soak')
-        run: cargo nextest --version || cargo install cargo-nextest --locked
+      - run: cargo nextest --version || cargo install cargo-nextest --locked
       - if: matrix.command == 'soak fuzz'
         run: cargo fuzz --version || cargo install cargo-fuzz --locked
       - run: scripts/cache restore

@@ -1,50 +1,26 @@
 //! The life of a fleet: hosts reboot, get other addresses, are replaced and cut off, and stay one mesh.
 
-#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
-
-#[path = "fleet/advice.rs"]
 mod advice;
-#[path = "fleet/carriers.rs"]
 mod carriers;
-#[path = "fleet/confirming.rs"]
 mod confirming;
-#[path = "fleet/crowd.rs"]
 mod crowd;
-#[path = "fleet/history.rs"]
 mod history;
-#[path = "fleet/hosts.rs"]
-mod hosts;
-#[path = "fleet/large.rs"]
+pub(crate) mod hosts;
 mod large;
-#[path = "fleet/ledger.rs"]
 mod ledger;
-#[path = "fleet/lineage.rs"]
 mod lineage;
-#[path = "fleet/lives.rs"]
 mod lives;
-#[path = "fleet/losses.rs"]
 mod losses;
-#[path = "fleet/order.rs"]
 mod order;
-#[path = "fleet/pages.rs"]
 mod pages;
-#[path = "fleet/presence.rs"]
 mod presence;
-#[path = "fleet/replaced_seed.rs"]
 mod replaced_seed;
-#[path = "fleet/replacing.rs"]
 mod replacing;
-#[path = "fleet/resting.rs"]
 mod resting;
-#[path = "fleet/stopping.rs"]
 mod stopping;
-#[path = "fleet/trends.rs"]
 mod trends;
-#[path = "fleet/voters.rs"]
 mod voters;
-#[path = "fleet/webhooks.rs"]
 mod webhooks;
-#[path = "fleet/zones.rs"]
 mod zones;
 
 use std::sync::atomic::{AtomicUsize, Ordering};

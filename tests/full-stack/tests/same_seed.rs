@@ -1,7 +1,5 @@
 //! I16: the same seed gives the same run, in every process.
 
-#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,5 @@
 //! Nodes at several sites: far apart, behind NAT, on narrow lines, and cut off.
 
-#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
-
 use std::future::poll_fn;
 use std::io::IoSliceMut;
 use std::net::SocketAddr;

@@ -12,6 +12,7 @@ mod labels;
 mod many_subjects;
 #[path = "../away/nowhere.rs"]
 mod nowhere;
+mod origins;
 mod redefining;
 mod server;
 mod shippers;

@@ -441,7 +441,7 @@ async fn a_job_keeps_its_terminal_and_the_order_of_both_outputs_in_one_file() {
     let run = async |job: &str, redirections: &str| {
         let line = format!(
             "bellwether --node {} run backup -- sh -c '{job}' {redirections}",
-            a.http()
+            a.url()
         );
         Finished::of(shell(&line).current_dir(lab.folder())).await
     };

@@ -272,9 +272,10 @@ async fn a_line_that_an_earlier_release_reads_as_an_error_is_still_an_error() {
         Vec::from_iter((0..lines.len()).filter(has))
     };
     let errors = errors_of("new", &find_built("bellwether")).await;
+    assert!(errors.len() > lines.len() * 3 / 4, "{}", errors.len());
     for (number, earlier) in earlier_releases([0, 6, 0]..).iter().enumerate() {
         let mut lost = errors_of(&format!("old{number}"), earlier).await;
-        assert!(lost.len() > lines.len() / 2, "{}", lost.len());
+        assert_eq!(lost.first(), Some(&0), "each release reads the plainest line");
         lost.retain(|number| !errors.contains(number));
         assert_eq!(Vec::from_iter(lost.iter().map(|number| &*lines[*number])), [""; 0]);
     }

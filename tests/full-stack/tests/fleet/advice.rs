@@ -12,8 +12,8 @@ use bellwether_store::recorded_disk::{DiskFault, RecordedDisk};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN, seed};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN, seed};
 
 /// What a node says about a stream: in the error of an append, to `doctor`, and in alerts.
 async fn advice_at(node: &Node, ledger: &Ledger) -> Vec<String> {

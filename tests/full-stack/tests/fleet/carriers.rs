@@ -10,9 +10,9 @@ use bellwether_full_stack::workloads::{Copies, ON_DISK};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use crate::ledger::Ledger;
-use crate::pages::Pager;
-use crate::{Fleet, HEALED_WITHIN, Machine, id, next_text, number};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::pages::Pager;
+use crate::fleet::{Fleet, HEALED_WITHIN, Machine, id, next_text, number};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bellwether::{Confirm, Draft, Instance, Topic};
 use tokio::time::{Instant, sleep};
 
-use crate::{Fleet, HEALED_WITHIN, SIX_MINUTES, id};
+use crate::fleet::{Fleet, HEALED_WITHIN, SIX_MINUTES, id};
 
 const WITHIN: Duration = Duration::from_secs(10);
 

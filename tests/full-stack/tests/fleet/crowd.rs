@@ -7,7 +7,7 @@ use std::time::Duration;
 use bellwether::{Instance, MemberState, Pattern};
 use tokio::time::{Instant, sleep};
 
-use crate::{Fleet, HEALED_WITHIN, Machine};
+use crate::fleet::{Fleet, HEALED_WITHIN, Machine};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// Bytes a second for dials to nodes that are away, however many these are: four at a time, each with some packets of 1,200 B.

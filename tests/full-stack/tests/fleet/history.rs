@@ -18,7 +18,7 @@ use bellwether_store::Disk;
 use bellwether_store::recorded_disk::{DiskFault, Operation, RecordedDisk};
 use tokio::time::{sleep, timeout};
 
-use crate::{Fleet, HEALED_WITHIN, Machine, SIX_MINUTES, id};
+use crate::fleet::{Fleet, HEALED_WITHIN, Machine, SIX_MINUTES, id};
 
 const MIB: usize = 1024 * 1024;
 const SECOND: Duration = Duration::from_secs(1);

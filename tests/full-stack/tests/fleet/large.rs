@@ -7,9 +7,9 @@ use bellwether_full_stack::net::{Condition, Hosts, Impairment};
 use bellwether_full_stack::workloads::Copies;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::ledger::Ledger;
-use crate::losses::{give_work, losses, mail};
-use crate::{Fleet, HEALED_WITHIN, next_text};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::losses::{give_work, losses, mail};
+use crate::fleet::{Fleet, HEALED_WITHIN, next_text};
 
 /// The first three of six hosts have a stream of which a new copy takes 20 s.
 async fn old_and_new_hosts() -> (Fleet, Ledger) {
@@ -45,7 +45,10 @@ async fn a_large_stream_takes_appends_while_all_its_voters_get_sigterm() {
             tokio::spawn(ledger.clone().write(fleet.node(6).clone())),
         );
         let stop = move |node: Node| async move {
-            sleep(Duration::from_secs(apart * (crate::number(node.id()) as u64 - 1))).await;
+            sleep(Duration::from_secs(
+                apart * (crate::fleet::number(node.id()) as u64 - 1),
+            ))
+            .await;
             stop_in_time(node).await;
         };
         let event = format!("three stops, {apart} s apart");
@@ -53,7 +56,7 @@ async fn a_large_stream_takes_appends_while_all_its_voters_get_sigterm() {
         let pause = ledger.longest_pause(began);
         assert!(pause < HEALED_WITHIN, "{event}: {pause:?}");
         writer.abort();
-        let home = crate::number(&ledger.info(fleet.node(6)).home);
+        let home = crate::fleet::number(&ledger.info(fleet.node(6)).home);
         ledger.check(fleet.node(home), &event).await;
     }
 }
@@ -75,7 +78,7 @@ async fn a_copy_is_cut_short_at_the_limit() {
 async fn a_voter_that_is_killed_during_the_copy_loses_nothing() {
     let (mut fleet, ledger) = old_and_new_hosts().await;
     fleet.stop(3).await;
-    fleet.node(1).forget(&crate::id(3)).await.unwrap();
+    fleet.node(1).forget(&crate::fleet::id(3)).await.unwrap();
     let (node, mut subscription) = (fleet.node(2).clone(), fleet.subscribe(6).await);
     give_work(&node).await;
     fleet.publish(2, "the last message");

@@ -10,7 +10,7 @@ use bellwether_full_stack::workloads::Copies;
 use bellwether_lock::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::{Fleet, HEALED_WITHIN, number};
+use crate::fleet::{Fleet, HEALED_WITHIN, number};
 
 /// Pause of a writer between two appends.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -7,8 +7,8 @@ use bellwether::streams::{ReadStream, StreamError};
 use bellwether_full_stack::workloads::Copies;
 use tokio::time::sleep;
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN};
 
 /// The read that continues after all messages of a stream.
 async fn at_end(ledger: &Ledger, node: &Node) -> ReadStream {

@@ -8,8 +8,8 @@ use bellwether::{Instance, Pattern};
 use bellwether_full_stack::workloads::Copies;
 use tokio::time::sleep;
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN, id, number};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN, id, number};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// Time within which all nodes act on a notice.

@@ -10,8 +10,8 @@ use bellwether_full_stack::workloads::Copies;
 use bellwether_store::recorded_disk::RecordedDisk;
 use tokio::time::sleep;
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN, id};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN, id};
 
 /// Time in which the members know of new work.
 pub(crate) const SHARED_WITHIN: Duration = Duration::from_secs(3);

@@ -12,8 +12,8 @@ use bellwether_full_stack::workloads::Copies;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN, SIX_MINUTES, number};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN, SIX_MINUTES, number};
 
 type Sent = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 

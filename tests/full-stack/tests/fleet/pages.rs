@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{advance, sleep};
 
-use crate::{Fleet, SIX_MINUTES, id};
+use crate::fleet::{Fleet, SIX_MINUTES, id};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Time within which a mesh is calm again.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::hosts::{Fleet, id, seed};
+use crate::fleet::hosts::{Fleet, id, seed};
 
 /// Time from the moment at which the nodes have learned of an event until all lists are right.
 const RIGHT_WITHIN: Duration = Duration::from_secs(2);

@@ -6,8 +6,8 @@ use bellwether_full_stack::workloads::Copies;
 use bellwether_store::recorded_disk::RecordedDisk;
 use tokio::time::sleep;
 
-use crate::Fleet;
-use crate::ledger::Ledger;
+use crate::fleet::Fleet;
+use crate::fleet::ledger::Ledger;
 
 #[tokio::test(start_paused = true)]
 async fn a_seed_with_an_empty_disk_is_ready_only_with_its_members() {

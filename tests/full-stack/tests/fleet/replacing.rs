@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN, Machine, number, seed};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN, Machine, number, seed};
 
 const SIZE: usize = 12;
 const ROUNDS: usize = 3;

@@ -6,7 +6,7 @@ use bellwether::MemberState;
 use bellwether_full_stack::net::Impairment;
 use tokio::time::sleep;
 
-use crate::{Fleet, number};
+use crate::fleet::{Fleet, number};
 
 const STEP: Duration = Duration::from_millis(50);
 const WELL: [MemberState; 2] = [MemberState::Own, MemberState::Alive];

@@ -13,8 +13,8 @@ use bellwether_full_stack::workloads::Copies;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN, id, number, seed};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN, id, number, seed};
 
 /// Longer than the minute after which an absent holder is replaced.
 const REPLACED_WITHIN: Duration = Duration::from_secs(70);

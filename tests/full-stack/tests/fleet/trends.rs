@@ -8,7 +8,7 @@ use bellwether_store::recorded_disk::RecordedDisk;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::{Fleet, HEALED_WITHIN, id};
+use crate::fleet::{Fleet, HEALED_WITHIN, id};
 
 const DAY_MS: i64 = 86_400_000;
 

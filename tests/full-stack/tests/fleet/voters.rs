@@ -8,8 +8,8 @@ use bellwether_full_stack::workloads::Copies;
 use bellwether_store::recorded_disk::DiskFault;
 use tokio::time::sleep;
 
-use crate::ledger::Ledger;
-use crate::{Fleet, HEALED_WITHIN};
+use crate::fleet::ledger::Ledger;
+use crate::fleet::{Fleet, HEALED_WITHIN};
 
 /// Four hosts, and a stream at n1 to which nobody writes. Also returns its holders.
 async fn quiet_stream() -> (Fleet, Ledger, [usize; 2]) {

@@ -18,8 +18,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexS
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::losses::{SHARED_WITHIN, losses, replace_disk};
-use crate::{Fleet, HEALED_WITHIN, Machine, id, seed};
+use crate::fleet::losses::{SHARED_WITHIN, losses, replace_disk};
+use crate::fleet::{Fleet, HEALED_WITHIN, Machine, id, seed};
 
 const ANSWER_TAKES: Duration = Duration::from_millis(300);
 

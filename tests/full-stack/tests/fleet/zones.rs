@@ -6,8 +6,8 @@ use bellwether::members::{ForgetError, Life};
 use bellwether_message::ZoneName;
 use tokio::time::{advance, sleep};
 
-use crate::history::ALL;
-use crate::{Fleet, HEALED_WITHIN, Machine, id, number};
+use crate::fleet::history::ALL;
+use crate::fleet::{Fleet, HEALED_WITHIN, Machine, id, number};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const LOST: &str = "zone_unreachable:fra:nyc";

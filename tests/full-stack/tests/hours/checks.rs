@@ -19,10 +19,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::hosts::Fleet;
-use crate::pager::{Pager, Uplink};
-use crate::story::Trouble;
-use crate::truth::Truth;
+use crate::fleet::hosts::Fleet;
+use crate::hours::pager::{Pager, Uplink};
+use crate::hours::story::Trouble;
+use crate::hours::truth::Truth;
 
 /// Longest jump of the simulated clock while bytes may wait in a real socket.
 const STEP: Duration = Duration::from_millis(20);

@@ -1,6 +1,6 @@
 //! The networks on which the stories are played.
 
-use crate::hosts::Machine;
+use crate::fleet::hosts::Machine;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Layout {

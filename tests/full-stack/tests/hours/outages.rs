@@ -6,8 +6,8 @@ use std::time::Duration;
 use bellwether_full_stack::rng::Rng;
 use tokio::time::Instant;
 
-use crate::story::{Step, Trouble};
-use crate::truth::Truth;
+use crate::hours::story::{Step, Trouble};
+use crate::hours::truth::Truth;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {

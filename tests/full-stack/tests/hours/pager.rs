@@ -12,8 +12,8 @@ use bellwether_outside::{Connection, Network, Pending};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 
-use crate::checks::name_of;
-use crate::outages::{Fault, Outage};
+use crate::hours::checks::name_of;
+use crate::hours::outages::{Fault, Outage};
 
 #[derive(Debug, Default)]
 pub(crate) struct Pager {

@@ -13,9 +13,9 @@ use bellwether_outside::{Endpoints, Settings};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::hosts::{Fleet, number};
-use crate::outages::{Fault, Outage};
-use crate::pager::{Pager, Uplink};
+use crate::fleet::hosts::{Fleet, number};
+use crate::hours::outages::{Fault, Outage};
+use crate::hours::pager::{Pager, Uplink};
 
 /// A fleet with the endpoint `duty`.
 struct Scene {
@@ -26,7 +26,6 @@ struct Scene {
 }
 
 fn play(hosts: usize, kind: &'static str, test: impl AsyncFnOnce(&mut Scene)) {
-    let _no_bug = crate::PLANTING.read();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime
         .enable_all()

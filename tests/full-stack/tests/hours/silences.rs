@@ -14,9 +14,8 @@ use bellwether_outside::{Endpoints, Settings};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::PLANTING;
-use crate::hosts::{Fleet, id, seed};
-use crate::pager::{Pager, Uplink};
+use crate::fleet::hosts::{Fleet, id, seed};
+use crate::hours::pager::{Pager, Uplink};
 
 pub(crate) const MINUTE: Duration = Duration::from_mins(1);
 pub(crate) const HOSTS: [usize; 4] = [1, 2, 3, 4];
@@ -45,7 +44,6 @@ pub(crate) fn play(story: impl AsyncFnOnce(&mut Site)) {
 }
 
 fn play_in(zones: [&'static str; 4], story: impl AsyncFnOnce(&mut Site)) {
-    let _no_bug = PLANTING.read();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime
         .enable_all()

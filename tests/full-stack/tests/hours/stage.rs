@@ -24,13 +24,13 @@ use bellwether_outside::{Endpoints, Settings};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::checks::{Violation, check, check_ends, is_covered, is_of_losses, name_of};
-use crate::hosts::{Fleet, Machine, id};
-use crate::layout::Layout;
-use crate::outages::Outage;
-use crate::pager::{Pager, Uplink};
-use crate::story::{SERVICES, Step, Trouble};
-use crate::truth::Truth;
+use crate::fleet::hosts::{Fleet, Machine, id};
+use crate::hours::checks::{Violation, check, check_ends, is_covered, is_of_losses, name_of};
+use crate::hours::layout::Layout;
+use crate::hours::outages::Outage;
+use crate::hours::pager::{Pager, Uplink};
+use crate::hours::story::{SERVICES, Step, Trouble};
+use crate::hours::truth::Truth;
 
 /// Slower than the default, since gossip is most of the work of an idle node.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ struct Stage {
 /// Plays a story up to its first violation, and prints what happens.
 pub(crate) async fn play(layout: Layout, hosts: usize, story: &[Step]) -> Result<(), Violation> {
     let mut stage = Stage::new(layout, hosts).await;
-    let mut outages = Rng::of(crate::hosts::seed(), "outages");
+    let mut outages = Rng::of(crate::fleet::hosts::seed(), "outages");
     for step in story {
         println!("{:>7} s  {step:?}", clock::elapsed_micros() / 1_000_000);
         assert!(stage.truth.allows(*step), "{step:?} is not possible");

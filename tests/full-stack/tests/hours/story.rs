@@ -2,8 +2,8 @@
 
 use bellwether_full_stack::rng::Rng;
 
-use crate::layout::Layout;
-use crate::truth::Truth;
+use crate::hours::layout::Layout;
+use crate::hours::truth::Truth;
 
 /// Every lasting host runs these services.
 pub(crate) const SERVICES: [&str; 2] = ["db", "shop"];

@@ -10,8 +10,8 @@ use bellwether_full_stack::rng::Rng;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::hosts::{id, seed};
-use crate::silences::{CALLED, CLOSED, HOSTS, MINUTE, NEVER, Site, play};
+use crate::fleet::hosts::{id, seed};
+use crate::hours::silences::{CALLED, CLOSED, HOSTS, MINUTE, NEVER, Site, play};
 
 const DEEP: &str = "metric_critical:app:deep:shop";
 const FULL: [(&str, u32); 2] = [("sms", 1), ("mail", 900)];

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::layout::Layout;
-use crate::story::{Step, Trouble};
+use crate::hours::layout::Layout;
+use crate::hours::story::{Step, Trouble};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {

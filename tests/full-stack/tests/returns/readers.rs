@@ -10,19 +10,15 @@ use bellwether_delivery::SubscriptionEvent;
 use bellwether_full_stack::randomness;
 use bellwether_full_stack::rng::Rng;
 use bellwether_history::{Checker, Invariant, Rules, Violation};
-use bellwether_lock::RwLock;
 use bellwether_message::planted::{Planted, plant};
 
 use self::story::{Played, play, subscribe};
-use crate::*;
+use crate::returns::*;
 
 const ONE_MESH: [&str; 3] = [""; 3];
 const TWO_ZONES: [&str; 3] = ["hub", "shop", "hub"];
 /// Seconds that are longer than every timer of the mesh: the longest are those of backlogs and of overdue members.
 const LONG: u64 = 660;
-
-/// Written while a bug is planted, which is in force for the whole process.
-static PLANTING: RwLock<()> = RwLock::new(());
 
 /// Plays a story, and returns the violations in its history, too.
 fn check(zones: &[&'static str], story: &str) -> (Played, Vec<Violation>) {
@@ -49,7 +45,6 @@ fn check(zones: &[&'static str], story: &str) -> (Played, Vec<Violation>) {
 }
 
 fn holds(zones: &[&'static str], story: &str) -> Played {
-    let _no_bug = PLANTING.read();
     let (played, violations) = check(zones, story);
     assert!(
         violations.is_empty(),
@@ -341,7 +336,6 @@ fn the_checker_finds_the_planted_bugs() {
         ("open 1, close, sell 2, restart 2, open 1".to_owned(), Invariant::I19),
         (format!("open 1, chat 2, wait {LONG}, open 1"), Invariant::I20),
     ];
-    let _planting = PLANTING.write();
     for (bug, (story, invariant)) in Planted::READERS.into_iter().zip(stories) {
         plant(Some(bug));
         let (_, violations) = check(&ONE_MESH[..2], &story);

@@ -5,8 +5,8 @@ use bellwether_outside::rules::Secret;
 use bellwether_outside::rules::health::Switch;
 
 use super::{Scene, play};
-use crate::hosts::id;
-use crate::outages::{Fault, Outage};
+use crate::fleet::hosts::id;
+use crate::hours::outages::{Fault, Outage};
 
 const FAILING: &str = "endpoint_failing:duty";
 const NEVER_CALLED: &str = "endpoint_failing:heartbeat:n3";

@@ -7,8 +7,8 @@ use tokio::time::sleep;
 
 use super::Stage;
 use super::services::play;
-use crate::hosts::id;
-use crate::outages::{Fault, Outage};
+use crate::fleet::hosts::id;
+use crate::hours::outages::{Fault, Outage};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LOST: &str = "node_failure:n3";
@@ -42,7 +42,7 @@ impl Stage {
 
     /// The services would otherwise have to report each minute.
     async fn forget_services(&self) {
-        for service in crate::story::SERVICES {
+        for service in crate::hours::story::SERVICES {
             self.fleet.node(1).services().forget(service, None).await;
         }
     }

@@ -6,15 +6,15 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{MINUTE, Stage};
-use crate::hosts::id;
-use crate::layout::Layout;
+use crate::fleet::hosts::id;
+use crate::hours::layout::Layout;
 
 pub(super) fn play(hosts: usize, story: impl AsyncFnOnce(&mut Stage)) {
     play_in(Layout::OneNetwork, hosts, story);
 }
 
 pub(super) fn play_in(layout: Layout, hosts: usize, story: impl AsyncFnOnce(&mut Stage)) {
-    let (_no_bug, mut runtime) = (crate::PLANTING.read(), tokio::runtime::Builder::new_current_thread());
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().start_paused(true).build().unwrap();
     runtime.block_on(async { story(&mut Stage::new(layout, hosts).await).await });
 }

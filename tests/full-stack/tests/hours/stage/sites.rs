@@ -4,7 +4,7 @@ use bellwether::alerts::{NewSilence, Selector};
 
 use super::services::play_in;
 use super::{MINUTE, Stage};
-use crate::layout::Layout;
+use crate::hours::layout::Layout;
 
 impl Stage {
     /// These alerts have an incident, and there have been `pages` so far.

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::services::play;
-use crate::hosts::id;
+use crate::fleet::hosts::id;
 
 #[test]
 fn hosts_that_stop_together_page_once_unless_they_are_silenced_or_may_stay_off() {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::services::play;
 use super::{EPHEMERAL, MINUTE, Stage};
-use crate::hosts::id;
+use crate::fleet::hosts::id;
 
 const CART_FAILS: &[&str] = &["service_health_failure:cart"];
 const SPOT: [usize; 3] = [EPHEMERAL, EPHEMERAL + 1, EPHEMERAL + 2];
@@ -256,7 +256,7 @@ fn a_service_stays_listed_when_its_host_dies_with_both_nodes_that_have_its_card(
             }
             stage.report_cart(&[5], "healthy", json!({})).await;
             let ranked = stage.fleet.node(5).mesh().unwrap().ranked_for("n5");
-            let others = Vec::from_iter(ranked.iter().map(crate::hosts::number).filter(|host| *host != 5));
+            let others = Vec::from_iter(ranked.iter().map(crate::fleet::hosts::number).filter(|host| *host != 5));
             stage.kill(&[5, others[0], others[1]]).await;
             stage.pass_minute().await;
             stage.expect_cart("1 unknown").await;

@@ -11,7 +11,7 @@ use bellwether_delivery::SubscriptionFilter;
 
 use super::story::subscribe_with;
 use super::*;
-use crate::subscribers::describe;
+use crate::returns::subscribers::describe;
 
 /// Seconds after which logs have left the backlog.
 const EVICTED: u64 = 125;

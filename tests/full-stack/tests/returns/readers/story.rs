@@ -14,8 +14,8 @@ use bellwether_lock::Mutex;
 use tokio::task::JoinHandle;
 
 use super::history::{Comparison, Origin};
-use crate::subscribers::describe;
-use crate::*;
+use crate::returns::subscribers::describe;
+use crate::returns::*;
 
 /// What has happened in a story.
 pub(super) struct Played {

@@ -1,10 +1,11 @@
-//! Tests with real processes, mostly three nodes: normal operation, nodes that come and go, publishing with
-//! confirmations, resumed subscriptions, and unauthenticated peers.
+//! Tests that start real processes. They are one program, since each program compiles parts of the node again.
 
+/// Meshes of mostly three nodes: normal operation, nodes that come and go, and earlier releases.
 // With the attribute, clippy treats the shared code of the tests as test code.
 #[cfg(test)]
 mod processes {
     mod alerts;
+    mod bad_input;
     mod checks;
     mod client_threads;
     mod config_reload;
@@ -21,6 +22,7 @@ mod processes {
     mod logs;
     mod membership;
     mod networks;
+    mod operators;
     mod orders;
     #[cfg(target_os = "linux")]
     mod problems;
@@ -37,4 +39,20 @@ mod processes {
     mod trends;
     mod unauthenticated_peers;
     mod zones;
+}
+
+/// Fault scenarios: real processes under load, with an injected fault. Each writes a history, which the checker verifies.
+#[cfg(test)]
+mod scenarios {
+    mod crash;
+    mod crowd;
+    mod flood;
+    mod load;
+    mod one_way;
+    mod outages;
+    mod partition;
+    mod pause;
+    mod slow_client;
+    mod slow_subscriber;
+    mod stop;
 }

@@ -1,16 +1,5 @@
 //! A message names its originating node, whichever way it enters the mesh and whichever way it leaves.
 
-#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
-
-#[path = "bounds/clients.rs"]
-#[expect(dead_code, reason = "shared with the tests of bounds")]
-mod clients;
-#[path = "away/nowhere.rs"]
-mod nowhere;
-#[path = "bounds/server.rs"]
-#[expect(dead_code, reason = "shared with the tests of bounds")]
-mod server;
-
 use std::collections::BTreeMap;
 
 use bellwether::streams::{Append, Bucket, Expect, KeyCondition, StreamName};
@@ -21,8 +10,8 @@ use bellwether_tests::embedded::{json_draft, next_message, subscribe};
 use bellwether_tests::{Client, Lab, Lines, WebhookReceiver};
 use serde_json::{Value, json};
 
-use self::clients::{Http, NatsClient};
-use self::server::{Server, owner};
+use crate::clients::{Http, NatsClient};
+use crate::server::{Server, owner};
 
 const NATS_TAG: &str = "Bellwether-Originating-Node: ";
 const JSON_TAG: &str = r#""originating_node":""#;

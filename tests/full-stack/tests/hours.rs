@@ -2,12 +2,7 @@
 //! mesh has had time to notice, each real problem is shown at every node, has paged once if its severity pages, and has an
 //! open incident. Nothing else is shown or has paged.
 
-#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
-
 mod checks;
-#[expect(dead_code, reason = "the tests in `fleet` use the rest")]
-#[path = "../fleet/hosts.rs"]
-mod hosts;
 mod layout;
 mod outages;
 mod pager;
@@ -18,18 +13,15 @@ mod story;
 mod thresholds;
 mod truth;
 
-use bellwether_lock::RwLock;
 use bellwether_message::planted::{Planted, plant};
 
 use self::checks::{Place, Violation};
 use self::layout::Layout;
 use self::story::Step::{self, *};
 use self::story::Trouble::*;
+use crate::fleet::hosts;
 
 const HOSTS: usize = 5;
-
-/// Written while a bug is planted, which is in force for the whole process.
-static PLANTING: RwLock<()> = RwLock::new(());
 
 fn play(layout: Layout, hosts: usize, story: &[Step]) -> Result<(), Violation> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -42,7 +34,6 @@ fn holds(hosts: usize, story: &[Step]) {
 }
 
 fn holds_in(layout: Layout, hosts: usize, story: &[Step]) {
-    let _no_bug = PLANTING.read();
     if let Err(Violation { place, words }) = play(layout, hosts, story) {
         panic!("FLEET_SEED={}: {place:?}: {words}", hosts::seed());
     }
@@ -132,7 +123,6 @@ fn the_checks_find_the_planted_bugs() {
         (&[PayoutFails], Place::Pager),
         (&[OnlyOneReturns(2)], Place::Pager),
     ];
-    let _planting = PLANTING.write();
     for (bug, (story, place)) in Planted::PROBLEMS.into_iter().zip(stories) {
         plant(Some(bug));
         let played = play(Layout::OneNetwork, 3, story);

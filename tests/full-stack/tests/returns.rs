@@ -1,7 +1,5 @@
 //! Nodes that come back, after restarts and cuts of any length: whatever has waited for them goes on.
 
-#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
-
 mod readers;
 mod subscribers;
 

@@ -1,7 +1,5 @@
 //! The commands that show the whole mesh, run against any of its nodes.
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
 use bellwether_tests::deadline::eventually;
 use bellwether_tests::{Lab, Process};
 use serde_json::Value;
