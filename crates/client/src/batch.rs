@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bellwether_message::views::PeerOutcome;
-use bellwether_message::{Draft, Instance, LaterId, MessageId, Timestamp};
+use bellwether_message::{Draft, Instance, LaterId, MessageId, NodeId, Timestamp};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
@@ -235,6 +235,7 @@ impl Outcomes {
                 confirmed: answer.confirmed,
                 required: answer.required,
                 peers: answer.peers,
+                unreached: answer.unreached,
                 warning: answer.warning,
             }
             .into_result(),
@@ -264,6 +265,7 @@ pub(crate) struct AnswerLine {
     confirmed: usize,
     required: usize,
     peers: Vec<PeerOutcome>,
+    unreached: Vec<NodeId>,
     warning: Option<String>,
     line: Option<u64>,
     pub(crate) error: String,

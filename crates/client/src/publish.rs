@@ -38,6 +38,9 @@ pub struct Published {
     /// The outcome at each peer that wanted the message, if confirmations were requested.
     #[serde(default)]
     pub peers: Vec<PeerOutcome>,
+    /// If all had to confirm: the members that the node does not reach. Their newest subscribers may lack the message.
+    #[serde(default)]
+    pub unreached: Vec<NodeId>,
     /// Says why a message that looks like an alert, a metric or a health report has no effect.
     #[serde(default)]
     pub warning: Option<String>,

@@ -266,6 +266,7 @@ impl Publication {
         let (confirmed, duplicate) = node
             .publish_once_telling(instance, draft, attempt, (confirm, within), on_published)
             .await?;
+        let mesh = node.mesh().filter(|_| confirm == Confirm::All);
         Ok(PublishReceipt {
             duplicate,
             is_confirmed: confirmed.is_confirmed(),
@@ -273,6 +274,7 @@ impl Publication {
                 confirmed: confirmed.confirmed(),
                 required: confirmed.required,
                 peers: confirmed.peers,
+                unreached: mesh.map(|mesh| mesh.out_of_reach()).unwrap_or_default(),
             }),
             id: Some(confirmed.id),
             ..PublishReceipt::default()

@@ -2,11 +2,11 @@
 
 use bellwether::later::{AcceptedLater, LaterId};
 use bellwether::publishing::PeerOutcome;
-use bellwether::{Confirm, MessageId, Timestamp};
+use bellwether::{Confirm, MessageId, NodeId, Timestamp};
 use serde::Serialize;
 
 /// The answer to a publisher. Its JSON is `id`; `duplicate` if an earlier attempt had published the message; and if
-/// peers had to confirm, `confirmed`, `required` and `peers`. For a message that is published later, it has `later` and
+/// peers had to confirm, `confirmed`, `required`, `peers` and perhaps `unreached`. For a message that is published later, it has `later` and
 /// `due` instead of `id`.
 #[derive(Debug, Default, Serialize)]
 pub struct PublishReceipt {
@@ -49,6 +49,7 @@ impl PublishReceipt {
                 confirmed: 0,
                 required,
                 peers: Vec::new(),
+                unreached: Vec::new(),
             }),
             ..Self::default()
         }
@@ -72,4 +73,7 @@ pub(crate) struct Confirmations {
     pub(crate) confirmed: usize,
     pub(crate) required: usize,
     pub(crate) peers: Vec<PeerOutcome>,
+    /// With [`Confirm::All`]: the members that may have subscribers of which this node cannot know.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unreached: Vec<NodeId>,
 }

@@ -74,7 +74,7 @@ impl Process {
                 &format!("{}/{}/{index}", self.node_epoch.node, self.node_epoch.epoch),
             );
             let publisher = self.publisher.clone();
-            let publishing = publisher.run(planned.clone(), plan.copies > 0, rng, load.clone());
+            let publishing = publisher.run(planned.clone(), plan.copies, rng, load.clone());
             self.tasks.spawn(publishing);
         }
         let probes = SubscriptionPlan {

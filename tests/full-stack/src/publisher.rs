@@ -56,11 +56,11 @@ impl Publisher {
 
     /// Publishes one message, and waits until it is on the disks of all nodes that are to keep a copy. Then it has to
     /// survive the loss of this node's disk, like everything that was published before. Returns whether it is there.
-    async fn publish_copied(&self, instance: Instance, topic: &str, bytes: usize) -> bool {
+    async fn publish_copied(&self, (instance, copies): (Instance, usize), topic: &str, bytes: usize) -> bool {
         let (call, draft) = self.call(instance, topic, bytes);
         let publishing = self
             .node
-            .publish_confirmed(instance, &draft, Confirm::All, COPIED_WITHIN);
+            .publish_confirmed(instance, &draft, Confirm::Peers(copies), COPIED_WITHIN);
         match publishing.await {
             Ok(confirmed) => {
                 self.on_published(call, &confirmed.id);
@@ -78,9 +78,9 @@ impl Publisher {
 
     /// Publishes until a message is on the disks of all nodes that are to keep a copy. Returns false if the deadline has
     /// passed.
-    pub async fn publish_until_copied(&self, instance: Instance, deadline: Instant) -> bool {
+    pub async fn publish_until_copied(&self, instance: Instance, copies: usize, deadline: Instant) -> bool {
         while Instant::now() < deadline {
-            if self.publish_copied(instance, "orders:eu:new", 16).await {
+            if self.publish_copied((instance, copies), "orders:eu:new", 16).await {
                 return true;
             }
             // Until the disk has room again.
@@ -141,7 +141,7 @@ impl Publisher {
 
     /// Publishes as planned, until the node refuses or the load ends. If other nodes keep copies of the messages on
     /// disk, only copied ones count as stored.
-    pub async fn run(self, plan: PublisherPlan, has_copies: bool, mut rng: Rng, mut load: watch::Receiver<bool>) {
+    pub async fn run(self, plan: PublisherPlan, copies: usize, mut rng: Rng, mut load: watch::Receiver<bool>) {
         for burst in 0.. {
             tokio::select! {
                 biased;
@@ -165,9 +165,9 @@ impl Publisher {
                 (plan.topics.iter()).for_each(|topic| self.record_receivers(plan.instance, topic));
             }
             match last.filter(|_| self.node.is_on_disk(plan.instance)) {
-                Some(_) if has_copies => {
+                Some(_) if copies > 0 => {
                     let topic = rng.pick(&plan.topics).clone();
-                    self.publish_copied(plan.instance, &topic, plan.bytes).await;
+                    self.publish_copied((plan.instance, copies), &topic, plan.bytes).await;
                 }
                 Some(last) => self.record_stored(last).await,
                 None => {}

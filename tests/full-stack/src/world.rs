@@ -399,7 +399,10 @@ impl World {
             else {
                 continue;
             };
-            if !publisher.publish_until_copied(instance, deadline).await {
+            if !publisher
+                .publish_until_copied(instance, self.plan.copies, deadline)
+                .await
+            {
                 let node = publisher.node();
                 self.record
                     .violation(format!("the messages of {node} are not copied {when}"));

@@ -1,5 +1,6 @@
 //! Publishing with confirmation: a publisher learns which peers have its messages.
 
+use bellwether_tests::deadline::eventually;
 use bellwether_tests::{Answer, Lab};
 use serde_json::{Value, json};
 
@@ -45,4 +46,25 @@ async fn a_confirmed_publish_reports_which_peers_hold_the_message() {
     assert_eq!(program.last_line(), r#"{"published":0,"failed":1}"#);
     // The message was published although the confirmation timed out.
     on_c.until("confirm=all&confirm_within=1").await;
+}
+
+#[tokio::test]
+async fn a_publisher_is_told_of_hosts_whose_new_subscribers_are_unknown() {
+    let lab = Lab::default();
+    let [a, _b, c] = lab.three().await;
+    let mut client = a.client().await;
+    let mut post = async || client.post("/v1/publish/events/t?confirm=all", "text/plain", "x").await;
+    eventually("a knows what c wants", async || {
+        post().await.parse::<Value>()["peers"] == json!([])
+    })
+    .await;
+    c.pause();
+    eventually("c is named", async || {
+        let answer = post().await;
+        answer.status == 200 && answer.parse::<Value>()["unreached"] == json!(["c"])
+    })
+    .await;
+    a.run("pub events t x --confirm all")
+        .await
+        .expect(0, &["not reached: c"]);
 }

@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use bellwether_client::{Assurance, Confirm, NEWEST_VERSION};
+use bellwether_client::{Assurance, Confirm, NEWEST_VERSION, Published};
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Headers, MAX_CONTENT_TYPE_BYTES, Topic};
+use bellwether_problems::words::shortened;
 use bellwether_text::other_encoding;
 use bytes::Bytes;
 use clap::Args;
@@ -60,6 +61,12 @@ impl DraftOptions {
         let given = self.content_type.clone();
         given.unwrap_or_else(|| ContentType::detect(payload))
     }
+}
+
+/// Says which hosts `--confirm all` could not ask, if any.
+pub(crate) fn unreached_warning(published: &Published) -> Option<String> {
+    let hosts = shortened(&published.unreached, ", ");
+    (!hosts.is_empty()).then(|| format!("not reached: {hosts}; new subscribers there may not have the message yet"))
 }
 
 /// The options for waiting, confirmations and the lifetime of a message, shared by `pub` and `say`.

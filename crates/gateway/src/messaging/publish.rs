@@ -82,7 +82,8 @@ list_routes! {
     /// form, the node detects whether the body is JSON, text or binary. A `warning` says why a message that looks like
     /// an alert, a metric or a health report has no effect. The `outcome` of a peer is `confirmed`; `timed_out`, if the
     /// peer may still get the message; or `lost`, if the peer has stopped or restarted, or the message has left the
-    /// backlog. In an instance with copies, the nodes that keep them confirm instead of the nodes with subscribers. The
+    /// backlog. In an instance with copies, a number of peers counts the nodes that keep them, and `all` needs these
+    /// nodes and those with subscribers. With `all`, `unreached` names the members that may have unknown subscribers. The
     /// error `too_few_peers` means that `confirm` asks for more nodes than can confirm, `no_responders` that nobody
     /// subscribes to a message with `reply_to`, and `no_room` that subscribers had no room within `wait`, or that the
     /// disk is too slow.
@@ -101,7 +102,8 @@ list_routes! {
     /// 200 Published|PublishedRecords - published and confirmed as requested
     /// 202 Published|PublishedLater|PublishedRecords - published, but not confirmed as requested; or published later
     /// PublishedRecords = {published failed excluded: count, errors: {record: count, error reason: text}[], warning?: text}
-    /// Published = {id: text, duplicate?: boolean, confirmed? required?: count, peers?: {node outcome: text}[], warning?: text}
+    /// Published = {id: text, duplicate?: boolean, confirmed? required?: count, peers?: {node outcome: text}[],
+    ///   unreached?: text (c)[], warning?: text}
     /// PublishedLater = {later: text (1767225600000-17), due: time, duplicate?: boolean, warning?: text}
     /// CloudEvent = {specversion: '1.0', id: text<256>, source: text<256> (/shop/orders), type: text<128>,
     ///   subject?: text (orders:new), time?: time, datacontenttype? dataschema? data_base64?: text,

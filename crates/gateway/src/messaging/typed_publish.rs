@@ -53,7 +53,7 @@ list_routes! {
     /// 200 PublishedMessage - published
     /// 202 PublishedMessage|PublishedLater - published, but not confirmed as requested; or published later
     /// PublishedMessage = {id topic: text, duplicate?: boolean, confirmed? required?: count,
-    ///   peers?: {node outcome: text}[], payload: object|any, warning?: text}
+    ///   peers?: {node outcome: text}[], unreached?: text (c)[], payload: object|any, warning?: text}
     POST "/v1/messages/{instance}/{tag}" publish_typed = publish, needs OfPath, with TYPED TRACE RELATIONS ASSURANCE,
         errors BadInstance UnknownInstance UnknownType BadTopic ReservedTopic NoRoom TooFewPeers NoResponders
             UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;

@@ -1,6 +1,6 @@
 //! Confirmations: waits until chosen peers have received a message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::{Instance, NodeId, Source, SubscriptionScope};
@@ -20,8 +20,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// The peer's broker has received it, or does not want it any more. In an instance with copies: it is on the peer's
-    /// disk.
+    /// The peer's broker has received it, or does not want it any more. A peer that keeps a copy has it on its disk.
     Confirmed,
     /// The peer has not confirmed it in time. It may still receive it.
     TimedOut,
@@ -53,6 +52,14 @@ impl Mesh {
         epochs.remove(&self.shared.own.node);
         let all = epochs.into_iter().map(|(node, epoch)| Source { node, epoch });
         Vec::from_iter(all.filter(|peer| links.wants(peer, instance, topic) != Some(false)))
+    }
+
+    /// The members of this zone that may run, and to which this node has no link, sorted. It cannot know their new subscribers.
+    pub fn out_of_reach(&self) -> Vec<NodeId> {
+        let zone = self.in_scope(SubscriptionScope::Zone);
+        let absent = zone.absentees([]).into_iter().filter(|it| it.fate == Fate::Unreached);
+        let unlinked = zone.members().into_iter().filter(|it| !it.outbound).map(|it| it.node);
+        Vec::from_iter(BTreeSet::from_iter(absent.map(|it| it.source.node).chain(unlinked)))
     }
 
     /// Like [`await_outcomes`](Self::await_outcomes) for all [possible receivers](Self::possible_receivers), but does not wait

@@ -85,3 +85,20 @@ async fn a_lost_host_of_another_zone_does_not_count() {
         assert_eq!(answer(&fleet, "t").await, "0 of 0");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_out_of_reach_is_named_and_a_stopped_one_is_not() {
+    let mut fleet = Fleet::of(&[""; 4]).await;
+    let out_of_reach = |fleet: &Fleet| fleet.node(1).mesh().unwrap().out_of_reach();
+    fleet.stop(4).await;
+    for others in [&[1][..], &[1, 2]] {
+        assert_eq!(out_of_reach(&fleet), []);
+        let cut = fleet.cut(others, &[3]);
+        for pause in [Duration::from_secs(15), SIX_MINUTES] {
+            sleep(pause).await;
+            assert_eq!(out_of_reach(&fleet), [id(3)], "{others:?} {pause:?}");
+        }
+        fleet.net.lift(cut);
+        sleep(HEALED_WITHIN).await;
+    }
+}

@@ -211,3 +211,29 @@ async fn the_reach_of_a_subscription_names_nodes_that_are_down_and_says_when_its
         until("all are reached", || reach() == (3, 3, String::new(), false)).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn with_copies_all_are_the_holder_and_the_hosts_of_subscribers() {
+    let mut hosts = Hosted::new(&[""; 3]);
+    hosts.has_copies = true;
+    let hosts = hosts.link().await;
+    let confirm = async || {
+        let (draft, within) = (sale(1), Duration::from_secs(5));
+        let answer = hosts
+            .node(1)
+            .publish_confirmed(AUDIT, &draft, bellwether::Confirm::All, within);
+        let answer = answer.await.unwrap();
+        ((answer.confirmed(), answer.required), answer.peers)
+    };
+    let (counts, holders) = confirm().await;
+    assert_eq!(counts, (1, 1));
+    let other = if holders[0].node == *hosts.node(2).id() { 3 } else { 2 };
+    let _subscriptions = [
+        subscribe(hosts.node(2), AUDIT, "sales:*").await,
+        subscribe(hosts.node(3), AUDIT, "sales:*").await,
+    ];
+    assert_eq!(confirm().await.0, (2, 2));
+    hosts.cut_off(other);
+    sleep(DOWN_AFTER).await;
+    assert_eq!(confirm().await.0, (1, 2));
+}

@@ -25,6 +25,7 @@ use self::lasting::{Outcomes, Patience, Sender, report_absences};
 use self::pace::Pace;
 use self::tally::{LineError, PUBLISHED_AS_BYTES, Tally};
 use crate::arguments::error;
+use crate::arguments::publishing::unreached_warning;
 use crate::arguments::publishing::{AssuranceOptions, DraftOptions};
 use crate::arguments::slips::dots_warning;
 use crate::arguments::values::id;
@@ -171,6 +172,7 @@ impl Publish {
         let assurance = self.assurance.assurance();
         let Some(due) = self.delay.map(Due::After).or(self.deliver_at.map(Due::At)) else {
             let published = client.publish_assured(self.instance(), &draft, &assurance).await?;
+            print_warnings(unreached_warning(&published));
             return Ok(published.id.to_string());
         };
         match client.publish_later(self.instance(), &draft, due, &assurance).await? {
@@ -299,7 +301,7 @@ impl PendingBatch {
         let mut fatal = None;
         let mut outcomes = outcomes.into_iter().peekable();
         while let Some(outcome) = outcomes.next() {
-            tally.warn_once(outcome.as_ref().ok().and_then(|published| published.warning.as_deref()));
+            tally.warn_once(outcome.as_ref().ok());
             match outcome {
                 Err(err @ PublishError::Ambiguous { .. }) if waits => {
                     let further = || outcomes.next_if(|next| matches!(next, Err(PublishError::Ambiguous { .. })));

@@ -4,10 +4,10 @@ use bellwether_client::TypedDraft;
 use bellwether_message::{Instance, Topic};
 use clap::Args;
 
-use crate::arguments::publishing::AssuranceOptions;
+use crate::arguments::publishing::{AssuranceOptions, unreached_warning};
 use crate::arguments::values::id;
 use crate::ask::NodeOptions;
-use crate::failure::Failure;
+use crate::failure::{Failure, print_warnings};
 use crate::input::Input;
 use crate::output::{self, Format};
 use crate::runtime::block_on;
@@ -50,7 +50,7 @@ impl Say {
                 (Format::Text, Ok(published)) => output::print(published.id.to_string())?,
                 (Format::Text, Err(_)) => {}
             }
-            sent.published?;
+            print_warnings(unreached_warning(&sent.published?));
             Ok(())
         })
     }

@@ -1,5 +1,6 @@
 //! Publishing with confirmation by other nodes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_broker::{NotStored, PublishError};
@@ -43,9 +44,9 @@ impl Node {
     /// `confirm` hold it, no further peer can, or the time is over. Returns the outcome at each peer.
     ///
     /// A peer holds a message once its broker has it: the peer's subscriptions then receive it, or a gap if they read
-    /// too slowly. In an instance with [copies](crate::config::InstanceSettings::copies), the nodes that keep them
-    /// confirm instead, once the message is on their disk. Dropping the future ends the wait but does not revoke the
-    /// message.
+    /// too slowly. In an instance with [copies](crate::config::InstanceSettings::copies), a number of peers counts only the
+    /// nodes that keep them, once the message is on their disk. [`Confirm::All`] needs these nodes, and those with subscribers.
+    /// Dropping the future ends the wait but does not revoke the message.
     ///
     /// # Errors
     /// [`PublishConfirmedError`]; nothing was published, except with [`NotStored`](PublishConfirmedError::NotStored).
@@ -89,7 +90,6 @@ impl Node {
     ) -> Result<(Confirmed, bool), PublishConfirmedError> {
         let deadline = Instant::now() + within;
         let mesh = self.mesh();
-        // In an instance with copies, the nodes that keep them confirm; otherwise the peers that want the message.
         let holders = mesh.and_then(|mesh| mesh.copy_holders(instance));
         let topic = canonical_topic(instance, &draft.topic);
         let peers = match (mesh, &holders, confirm) {
@@ -121,31 +121,38 @@ impl Node {
         if confirm != Confirm::None {
             self.stored(&id).await?;
         }
-        let outcomes = match (mesh, holders) {
-            (Some(mesh), None) if confirm == Confirm::All => {
-                let outcomes = if id.epoch == self.epoch() {
-                    mesh.await_all(instance, topic.as_str(), id.seq, deadline).await
-                } else {
-                    let peers = mesh.possible_receivers(instance, topic.as_str()).into_iter();
-                    peers.map(|peer| (peer.node, Outcome::Lost)).collect()
-                };
-                // Until the join, there may be a member that this node does not know.
-                required = outcomes.len() + usize::from(!mesh.has_joined());
-                outcomes
-            }
+        // Messages of an earlier epoch are not confirmed any more.
+        let is_present = id.epoch == self.epoch();
+        let mut outcomes = match (mesh, holders) {
             _ if required == 0 => Vec::new(),
-            (Some(mesh), Some(holders)) if id.epoch == self.epoch() => {
+            (Some(mesh), Some(holders)) if is_present => {
                 mesh.await_copies(instance, id.seq, holders, required, deadline).await
             }
-            (Some(mesh), None) if id.epoch == self.epoch() => {
-                mesh.await_outcomes(instance, id.seq, peers, required, deadline).await
-            }
-            // Messages of an earlier epoch are not confirmed any more.
+            (Some(mesh), None) if is_present => mesh.await_outcomes(instance, id.seq, peers, required, deadline).await,
             (_, holders) => {
                 let nodes = holders.unwrap_or_else(|| peers.into_iter().map(|peer| peer.node).collect());
                 nodes.into_iter().map(|node| (node, Outcome::Lost)).collect()
             }
         };
+        if let Some(mesh) = mesh.filter(|_| confirm == Confirm::All) {
+            let mut all = BTreeMap::from_iter(if is_present {
+                mesh.await_all(instance, topic.as_str(), id.seq, deadline).await
+            } else {
+                let peers = mesh.possible_receivers(instance, topic.as_str()).into_iter();
+                peers.map(|peer| (peer.node, Outcome::Lost)).collect()
+            });
+            let lacking_holders = required.saturating_sub(outcomes.len());
+            // A holder with subscribers has to confirm both.
+            for (holder, on_disk) in outcomes {
+                let outcome = all.entry(holder).or_insert(on_disk);
+                if on_disk != Outcome::Confirmed {
+                    *outcome = on_disk;
+                }
+            }
+            // Until the join, there may be a member that this node does not know.
+            required = all.len() + lacking_holders + usize::from(!mesh.has_joined());
+            outcomes = all.into_iter().collect();
+        }
         let peers = outcomes
             .into_iter()
             .map(|(node, outcome)| PeerOutcome { node, outcome })

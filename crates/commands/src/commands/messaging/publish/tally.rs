@@ -1,9 +1,10 @@
 //! Counts published and failed lines.
 
-use bellwether_client::PublishError;
+use bellwether_client::{PublishError, Published};
 use bellwether_message::MAX_PAYLOAD_BYTES;
 use serde::Serialize;
 
+use crate::arguments::publishing::unreached_warning;
 use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output::{self, Format};
 
@@ -33,9 +34,9 @@ pub(super) struct Tally {
     /// Whether text in another encoding was reported.
     #[serde(skip)]
     has_warned: bool,
-    /// Whether a warning of the node was printed.
+    /// Whether a warning of the node was printed, and one about hosts that are out of reach.
     #[serde(skip)]
-    has_node_warned: bool,
+    has_node_warned: [bool; 2],
 }
 
 impl Tally {
@@ -79,11 +80,13 @@ impl Tally {
         }
     }
 
-    /// Prints the node's warning about the next line, unless an earlier line had a warning.
-    pub(super) fn warn_once(&mut self, warning: Option<&str>) {
-        if let Some(warning) = warning.filter(|_| !self.has_node_warned) {
-            self.has_node_warned = true;
-            print_warnings([format!("line {}: {warning}", self.published + self.failed + 1)]);
+    /// Prints the warnings about the next line, unless an earlier line had one of their kind.
+    pub(super) fn warn_once(&mut self, published: Option<&Published>) {
+        let line = self.published + self.failed + 1;
+        let warnings = published.map(|published| [published.warning.clone(), unreached_warning(published)]);
+        for (warning, is_said) in warnings.into_iter().flatten().zip(&mut self.has_node_warned) {
+            let new = warning.filter(|_| !std::mem::replace(is_said, true));
+            print_warnings(new.map(|warning| format!("line {line}: {warning}")));
         }
     }
 
