@@ -17,6 +17,8 @@ use crate::mesh::Mesh;
 const MAX_DIFFERENCE: Duration = Duration::from_secs(2 * 3600);
 /// Differences up to this are errors of measurement.
 const MIN_DIFFERENCE: Duration = Duration::from_millis(100);
+/// Clocks that differ by more cannot tell which messages are older than a subscription.
+const AGREE_WITHIN: Duration = Duration::from_secs(2);
 /// Number of ticks, a second apart, within which the loss of a member is noticed. Unlike seconds, ticks do not pass while this
 /// node is suspended.
 const NOTICED_WITHIN: usize = 20;
@@ -86,6 +88,20 @@ impl Mesh {
     pub(crate) fn clock_behind(&self) -> Duration {
         let own = self.own_now();
         self.shared.clocks.lock().range(own).end().since(own.time)
+    }
+
+    /// Whether all clocks that this node knows show about the same time.
+    pub(crate) fn do_clocks_agree(&self) -> bool {
+        let own = self.own_now();
+        let range = self.shared.clocks.lock().range(own);
+        range.end().since(*range.start()) <= AGREE_WITHIN
+    }
+
+    /// Like [`by_own_clock`](Self::by_own_clock), but never later and at most seconds earlier than the true time. `None` if the
+    /// clocks leave more doubt.
+    pub(crate) fn surely_by_own_clock(&self, time: Timestamp) -> Option<Timestamp> {
+        let own = self.by_own_clock(time);
+        (self.do_clocks_agree() && time.since(own) <= AGREE_WITHIN).then(|| own.before(MIN_DIFFERENCE))
     }
 
     /// The earliest time that this node's clock may have shown when another node wrote down `time`.

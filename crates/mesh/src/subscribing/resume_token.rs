@@ -35,12 +35,15 @@ const MAX_BYTES: usize = 3_000;
 /// after its last seq, but does not report its end again.
 ///
 /// The tokens that listeners write also have a time, at a place that earlier releases ignore. Of the nodes that such a token
-/// does not name, a resume reads or reports each epoch that has ended since.
+/// does not name, a resume reads or reports each epoch that has ended since. While a feed has no position, they have a
+/// second time, from which on its messages are wanted. Without that, a resume reports these as a gap.
 #[derive(Debug, Default)]
 pub struct ResumeToken {
     /// Sorted by epoch and node.
     sources: Vec<SourcePosition>,
     time: Option<Timestamp>,
+    /// The second time.
+    pub(crate) wanted_since: Option<Timestamp>,
     /// An instance that the stream does not read. The plain layout needs one for the time.
     unused: Option<Instance>,
     /// How exactly the last text has named the positions.
@@ -94,20 +97,16 @@ impl ResumeToken {
         (self.time, self.unused) = (time, unused);
     }
 
-    /// The time as the layouts have it: milliseconds since 1970, at least 1.
-    fn time_ms(&self) -> Option<u64> {
-        Some(
-            self.time?
-                .as_millis()
-                .clamp(1, (1 << compact::TIME_BITS) - 1)
-                .unsigned_abs(),
-        )
+    /// Whether it names a feed whose position is unknown.
+    pub(crate) fn has_unplaced(&self) -> bool {
+        (self.sources.iter()).any(|known| known.seqs.contains(&Some(FeedPosition::LIVE)))
     }
 
-    /// `None` if no token has such a time.
-    fn set_time_ms(&mut self, ms: u64) -> Option<()> {
-        self.time = Some(Timestamp::from_millis(i64::try_from(ms).ok()?));
-        Some(())
+    /// Both times as the layouts have them: milliseconds since 1970, at least 1.
+    fn times_ms(&self) -> [Option<u64>; 2] {
+        let wanted_since = self.time.and(self.wanted_since).filter(|_| self.has_unplaced());
+        let in_ms = |time: Timestamp| time.as_millis().clamp(1, (1 << compact::TIME_BITS) - 1).unsigned_abs();
+        [self.time, wanted_since].map(|time| time.map(in_ms))
     }
 
     /// Sets the position of a feed, in whatever direction.
@@ -248,7 +247,7 @@ impl ResumeToken {
         self.bytes.clear();
         let is_short = plain::length(&self.sources) * 4 <= MAX_PLAIN_CHARS * 3;
         if is_short && (self.time.is_none() || self.unused.is_some()) {
-            plain::write(&self.sources, self.unused.zip(self.time_ms()), &mut self.bytes);
+            plain::write(&self.sources, self.unused.zip(Some(self.times_ms())), &mut self.bytes);
         } else {
             self.write_compact();
         }
@@ -264,15 +263,13 @@ impl ResumeToken {
     /// Writes up to [`MAX_BYTES`], as exactly as possible. If not even all sources fit, the sources that began last are
     /// left out: their messages are repeated from the beginning.
     fn write_compact(&mut self) {
-        let most = self
-            .sources
-            .len()
-            .min(compact::MAX_SOURCES - usize::from(self.time.is_some()));
+        let times_ms = self.times_ms();
+        let most = (self.sources.len()).min(compact::MAX_SOURCES - times_ms.iter().flatten().count());
         let mut named = most.min(self.space.unwrap_or(most));
         loop {
             self.bytes.clear();
             let sources = self.sources.get(..named).unwrap_or_default();
-            compact::write(sources, self.time_ms(), self.precision, &mut self.bytes);
+            compact::write(sources, times_ms, self.precision, &mut self.bytes);
             if self.bytes.len() <= MAX_BYTES {
                 break;
             }
@@ -341,6 +338,11 @@ pub(crate) fn next_epoch(source: &Source) -> Source {
         node: source.node.clone(),
         epoch: source.epoch.next(),
     }
+}
+
+/// `None` if no token has such a time.
+fn time_of(ms: u64) -> Option<Timestamp> {
+    Some(Timestamp::from_millis(i64::try_from(ms).ok()?))
 }
 
 /// The key by which the sources in a token are sorted.

@@ -75,7 +75,7 @@ pub fn subscribe<'a>(
             }
         }
         drop(answering);
-        let token_time = from.take_time();
+        let times = from.take_times();
         let reported_ends = from.take_reported_ends(instance);
         let from = from.in_present_epoch(broker);
         let (locate, mut located) = (|| Locator::new(broker, mesh.clone(), instance), None);
@@ -107,7 +107,7 @@ pub fn subscribe<'a>(
             wanted: wanted.clone(),
             items,
         };
-        let task = replay::run((locator, coverage), subscriber, (from, token_time), reported_ends, live);
+        let task = replay::run((locator, coverage), subscriber, (from, times), reported_ends, live);
         supervisor.spawn("replay", task);
         Ok(Subscription {
             delivered,
@@ -403,10 +403,6 @@ impl Subscription {
                         self.pause(reply);
                         continue;
                     }
-                    Next::ReplayOver => {
-                        self.end_replay();
-                        continue;
-                    }
                     Next::Ended => None,
                 },
                 State::Replaying(items) => match std::task::ready!(items.poll_recv(context)) {
@@ -470,13 +466,6 @@ impl Subscription {
             // Without a receiver, the node is stopping, and the replay ends.
             let _ = reply.send(Paused { live, left_out });
             self.state = State::Replaying(replay);
-        }
-    }
-
-    /// Continues without the replay, because the node is stopping.
-    fn end_replay(&mut self) {
-        if let State::LiveOnSome(some) = std::mem::replace(&mut self.state, State::Ended) {
-            self.state = State::Live(some.live);
         }
     }
 }

@@ -88,6 +88,12 @@ impl Survey {
             .is_some_and(|latest| latest < time.as_millis())
     }
 
+    /// The seq up to which the pieces of an epoch show that its messages are older than `time`.
+    pub fn last_before(&self, writer: &NodeId, epoch: Epoch, time: Timestamp) -> u64 {
+        let old = (self.of(writer)).filter(|(piece, _)| piece.epoch == epoch && piece.latest_ms < time.as_millis());
+        old.map(|(piece, _)| piece.last).max().unwrap_or(0)
+    }
+
     /// The route through the first feed of a writer that has pieces from a start on.
     pub fn route(&self, writer: &NodeId, (from, start): (Epoch, ReplayStart)) -> Option<Route> {
         let since = match start {
@@ -106,10 +112,9 @@ impl Survey {
             .cloned()
             .collect();
         pieces.sort_by_key(|(piece, _)| piece.first);
-        let old = pieces.iter().filter(|(piece, _)| is_old(piece));
         let seen = match start {
             ReplayStart::Seq(seq) if epoch == from => seq.saturating_sub(1),
-            _ => old.map(|(piece, _)| piece.last).max().unwrap_or(0),
+            _ => since.map_or(0, |ms| self.last_before(writer, epoch, Timestamp::from_millis(ms))),
         };
         Some(Route {
             epoch,

@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, LazyLock};
 
 use bellwether_broker::{Delivery, EpochEnded, GapCause};
-use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 
 pub use self::awaited::{Availability, Awaited, Step};
@@ -180,10 +179,7 @@ impl Plan {
     pub fn round(&mut self, through: impl Fn(&Source) -> Option<u64>) -> Vec<Read> {
         let mut reads = Vec::new();
         for node in self.wanted() {
-            let mut of = self.of(&node);
-            if of.request.is_of_program && !is_planted(Planted::AbsentMemberSkipped) {
-                of.await_if_absent();
-            }
+            self.of(&node).await_if_absent();
         }
         for node in self.writers_where(|writer| writer.copied.is_some()) {
             let of = self.of(&node);
@@ -296,7 +292,7 @@ impl Plan {
     /// of the period. A member that has no messages is not named, but still awaited: it may be started again behind a cut.
     pub fn incomplete(&mut self, is_passed: impl Fn(&NodeId) -> bool) -> Vec<NodeId> {
         let (mut lacking, mut quiet) = (BTreeSet::new(), BTreeSet::new());
-        for node in self.writers_where(|writer| writer.state != State::Answering || writer.is_uncopied) {
+        for node in self.writers_where(|writer| writer.state != State::Answering) {
             let of = self.of(&node);
             match of.writer.state {
                 State::GivenUp => lacking.insert(node),

@@ -1,6 +1,7 @@
 //! Clients that look back or resume while hosts come and go: each is told what it lacks, and of no other loss.
 
 mod history;
+mod resuming;
 mod story;
 
 use std::task::{Context, Poll, Waker};
@@ -313,11 +314,16 @@ fn random_story(seed: u64) -> String {
     steps.join(", ")
 }
 
-/// Prints what the client gets, so that two versions can be compared. `READER_SEEDS=7..100` runs other seeds.
-fn hold_for_seeds(story: impl Fn(u64) -> String) {
+/// `READER_SEEDS=7..100` runs other seeds.
+fn reader_seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("READER_SEEDS").unwrap_or_else(|_| "1..6".to_owned());
     let (first, end) = seeds.split_once("..").expect("READER_SEEDS is FIRST..END");
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// Prints what the client gets, so that two versions can be compared.
+fn hold_for_seeds(story: impl Fn(u64) -> String) {
+    for seed in reader_seeds() {
         print!("seed {seed}: ");
         let played = holds(if seed % 4 == 0 { &TWO_ZONES } else { &ONE_MESH }, &story(seed));
         println!("{:?}", played.got);

@@ -34,6 +34,8 @@ pub(super) struct Reading<'a> {
     pub(super) replays: Replays,
     /// The feed that is read.
     pub(super) feed: Option<Arc<Source>>,
+    /// Whether copies are read only because the source does not answer at present.
+    pub(super) is_source_silent: bool,
     pub(super) parts: &'a mpsc::Sender<Result<Part, ReplayError>>,
 }
 
@@ -63,6 +65,11 @@ impl Reading<'_> {
             Some(instance) => find_copies(self.shared, instance, Some(&self.source.node)).await,
             None => Vec::new(),
         };
+        self.is_source_silent = err.may_pass()
+            && (self.shared.members.borrow().iter()).any(|member| {
+                member.state != MemberState::Own
+                    && (&member.node, member.epoch) == (&self.source.node, self.source.epoch)
+            });
         for found in found {
             match self.read_from_holder(&found.holder).await {
                 Ok(true) => return Ok(()),
@@ -146,8 +153,11 @@ impl Reading<'_> {
                 // A feed of an earlier epoch does not grow, so it is read to its end.
                 let is_long = turn >= MAX_TURNS && self.request.through == u64::MAX && !is_past;
                 let is_long = is_long && !self.request.query.0.as_deref().is_some_and(Query::takes_one_round);
-                // In the present epoch, the source may have more than a copy.
-                let is_end_of_copy = part.is_last && holder.is_some() && !is_past && seen < self.request.through;
+                let may_have_more = match is_past {
+                    true => part.is_cut && self.is_source_silent,
+                    false => seen < self.request.through,
+                };
+                let is_end_of_copy = part.is_last && holder.is_some() && may_have_more;
                 let is_last = part.is_last && !is_end_of_copy || answer.is_none() && has_advanced && is_long;
                 if has_advanced {
                     // Not before: the request may be for the messages since a time.

@@ -17,13 +17,14 @@
 //!
 //! A token with a time has its first source twice. In place of its seqs, the first of the two has equal parts of the time, the
 //! lowest bits first. Earlier releases overwrite them with the seqs of the second. Without sources, the first epoch is the time.
+//! A second time is the epoch of a further source that has no seqs, which earlier releases ignore.
 
 use std::sync::Arc;
 
 use bellwether_message::{Epoch, Instance, NodeId, Source};
 
 use super::bits::{BitReader, BitWriter};
-use super::{ResumeToken, SourcePosition};
+use super::{ResumeToken, SourcePosition, time_of};
 use crate::subscribing::subscription::FeedPosition;
 
 const EXACT_VERSION: u8 = 2;
@@ -60,7 +61,14 @@ impl Precision {
     }
 }
 
-pub(super) fn write(sources: &[SourcePosition], time_ms: Option<u64>, precision: Precision, out: &mut Vec<u8>) {
+pub(super) fn write(
+    sources: &[SourcePosition],
+    [time_ms, wanted_since_ms]: [Option<u64>; 2],
+    precision: Precision,
+    out: &mut Vec<u8>,
+) {
+    let extended = wanted_since_ms.and_then(|ms| with_empty_source(sources, Epoch(ms)));
+    let sources = extended.as_deref().unwrap_or(sources);
     out.push(match precision.0 {
         None => EXACT_VERSION,
         Some(_) => ROUNDED_VERSION,
@@ -85,6 +93,14 @@ pub(super) fn write(sources: &[SourcePosition], time_ms: Option<u64>, precision:
     }
 }
 
+/// Adds a source without seqs. `None` if that would be the first, whose seqs have the time.
+fn with_empty_source(sources: &[SourcePosition], epoch: Epoch) -> Option<Vec<SourcePosition>> {
+    let (earlier, later) = sources.split_at(sources.partition_point(|known| known.source.epoch <= epoch));
+    let node = earlier.last()?.source.node.clone();
+    let (source, seqs) = (Arc::new(Source { node, epoch }), [None; Instance::COUNT]);
+    Some([earlier, &[SourcePosition { source, seqs }], later].concat())
+}
+
 /// Bits of each part of the time.
 fn part_bits(parts: usize) -> u32 {
     TIME_BITS.div_ceil(parts.max(1) as u32)
@@ -104,7 +120,7 @@ pub(super) fn read(version: u8, bytes: &[u8], token: &mut ResumeToken) -> Option
     let nodes = read_names(count, &mut reader)?;
     let epochs = read_epochs(count, &mut reader)?;
     if count == 0 {
-        token.set_time_ms(epochs.first()?.0)?;
+        token.time = Some(time_of(epochs.first()?.0)?);
     }
     let sources = nodes.into_iter().zip(epochs);
     let sources: Vec<_> = sources.map(|(node, epoch)| Arc::new(Source { node, epoch })).collect();
@@ -114,8 +130,10 @@ pub(super) fn read(version: u8, bytes: &[u8], token: &mut ResumeToken) -> Option
     }
     let bits = part_bits(parts.len());
     if let Some(time) = parts.into_iter().rev().reduce(|high, low| (high << bits) | low) {
-        token.set_time_ms(time)?;
+        token.time = Some(time_of(time)?);
     }
+    let empty = sources.iter().find(|source| token.find(source).is_err());
+    token.wanted_since = empty.and_then(|empty| time_of(empty.epoch.0));
     reader.is_at_end().then_some(())
 }
 

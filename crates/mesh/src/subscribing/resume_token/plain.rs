@@ -5,20 +5,21 @@
 //! ```
 //!
 //! The time comes last, as the seq of the node `t` in epoch 0, which no node has. It is in an instance that the stream does not
-//! read, so earlier releases ignore it.
+//! read, so earlier releases ignore it. A second time follows in the same way, as the node `u`.
 
 use std::sync::Arc;
 
 use bellwether_message::{Instance, Source};
 
-use super::{ResumeToken, SourcePosition};
+use super::{ResumeToken, SourcePosition, time_of};
 use crate::subscribing::subscription::FeedPosition;
 
 pub(super) const VERSION: u8 = 1;
-/// The node and the epoch of the feed that stands for the time.
+/// The node and the epoch of the feeds that stand for the times.
 const TIME: (&str, u64) = ("t", 0);
+const WANTED_SINCE: (&str, u64) = ("u", 0);
 
-/// Number of bytes that [`write`] appends, without the time.
+/// Number of bytes that [`write`] appends, without the times.
 pub(super) fn length(sources: &[SourcePosition]) -> usize {
     let of_source = |known: &SourcePosition| {
         let feeds = known.seqs.iter().flatten().count();
@@ -27,7 +28,7 @@ pub(super) fn length(sources: &[SourcePosition]) -> usize {
     1 + sources.iter().map(of_source).sum::<usize>()
 }
 
-pub(super) fn write(sources: &[SourcePosition], time_ms: Option<(Instance, u64)>, out: &mut Vec<u8>) {
+pub(super) fn write(sources: &[SourcePosition], times_ms: Option<(Instance, [Option<u64>; 2])>, out: &mut Vec<u8>) {
     out.push(VERSION);
     for SourcePosition { source, seqs } in sources {
         for (instance, seq) in Instance::ALL.into_iter().zip(seqs) {
@@ -36,8 +37,10 @@ pub(super) fn write(sources: &[SourcePosition], time_ms: Option<(Instance, u64)>
             }
         }
     }
-    if let Some((instance, ms)) = time_ms {
-        put_feed(instance, TIME, ms, out);
+    if let Some((instance, times_ms)) = times_ms {
+        for (feed, ms) in [TIME, WANTED_SINCE].into_iter().zip(times_ms) {
+            ms.into_iter().for_each(|ms| put_feed(instance, feed, ms, out));
+        }
     }
 }
 
@@ -54,8 +57,10 @@ pub(super) fn read(mut rest: &[u8], token: &mut ResumeToken) -> Option<()> {
     while !rest.is_empty() {
         let feed = take_feed(&mut rest)?;
         // With these seqs, epoch 0 stands for all epochs of a node.
+        let may_be_time = ![0, FeedPosition::LIVE].contains(&feed.seq);
         match (feed.source.node.as_str(), feed.source.epoch.0) {
-            TIME if ![0, FeedPosition::LIVE].contains(&feed.seq) => token.set_time_ms(feed.seq)?,
+            TIME if may_be_time => token.time = Some(time_of(feed.seq)?),
+            WANTED_SINCE if may_be_time => token.wanted_since = Some(time_of(feed.seq)?),
             _ => token.set(feed.instance, &feed.source, feed.seq),
         }
     }

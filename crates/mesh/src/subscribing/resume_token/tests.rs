@@ -242,3 +242,23 @@ fn the_time_comes_back_changes_no_position_and_takes_at_most_32_characters() {
         }
     }
 }
+
+#[test]
+fn the_second_time_is_written_only_while_a_feed_has_no_position() {
+    let [time, since] = [1_867_229_200_123, 1_867_229_100_456].map(|ms| Some(Timestamp::from_millis(ms)));
+    for (nodes, instances) in [(1, 1), (5, 3), (5, 10), (80, 1)] {
+        let mut token = mesh(nodes, instances, |node| format!("web-{node}.example"));
+        token.set_time(time, Instance::ALL.get(instances).copied());
+        token.wanted_since = since;
+        for (seq, expected) in [(FeedPosition::LIVE, since), (7, None)] {
+            token.set(Instance::ALL[0], &source("late", 1_867_229_150_000), seq);
+            let read = ResumeToken::read(&text(&mut token)).unwrap();
+            assert_eq!(
+                (read.time(), read.wanted_since),
+                (time, expected),
+                "{nodes}, {instances}"
+            );
+            assert_eq!(feeds(&read), feeds(&token));
+        }
+    }
+}

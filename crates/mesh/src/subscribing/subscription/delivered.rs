@@ -86,8 +86,11 @@ impl Delivered {
                 if gap.last <= delivered {
                     return None;
                 }
-                gap.first = gap.first.max(delivered + 1);
-                gap.count = gap.count.min(gap.last - gap.first + 1);
+                if gap.first <= delivered {
+                    // Unless all its messages match, it is unknown how many of those that are left do.
+                    gap.exact &= gap.count == gap.last - gap.first + 1;
+                    (gap.first, gap.count) = (delivered + 1, gap.count.min(gap.last - delivered));
+                }
                 Some(Delivery::Gap(gap))
             }
             Delivery::EpochEnded(ended) => {
@@ -142,6 +145,20 @@ mod tests {
         };
         assert_eq!(missing(2, 5), None);
         assert_eq!(missing(2, 9), Some((6, 9, 4)));
+    }
+
+    #[test]
+    fn a_shortened_gap_is_exact_only_if_its_count_is_known() {
+        let source = source("b", 1);
+        for (first, count, expected) in [(6, 2, (2, true)), (2, 8, (4, true)), (2, 3, (3, false))] {
+            let mut gap = Gap::up_to(source.clone(), Instance::Events, first, 9, GapCause::SlowSubscriber);
+            (gap.count, gap.exact) = (count, true);
+            let left = Delivered::from(vec![(source.clone(), 5)]).new_part(Delivery::Gap(gap), &mut None);
+            assert!(
+                matches!(&left, Some(Delivery::Gap(gap)) if (gap.count, gap.exact) == expected),
+                "{left:?}"
+            );
+        }
     }
 
     #[test]

@@ -39,8 +39,6 @@ pub(super) enum Next {
     Replayed(Delivery),
     /// The replay goes on alone, and needs the live subscription.
     Pause(oneshot::Sender<Paused>),
-    /// Nothing more is replayed, because the node is stopping.
-    ReplayOver,
     /// There are no more live messages.
     Ended,
 }
@@ -85,11 +83,12 @@ impl LiveOnSome {
     }
 
     fn poll_replay(&mut self, context: &mut Context<'_>) -> Poll<Next> {
-        Poll::Ready(match ready!(self.replay.poll_recv(context)) {
-            Some(Item::Delivery(delivery)) => Next::Replayed(delivery),
-            Some(Item::Pause(reply)) => Next::Pause(reply),
-            Some(Item::Live(_)) | None => Next::ReplayOver,
-        })
+        match ready!(self.replay.poll_recv(context)) {
+            Some(Item::Delivery(delivery)) => Poll::Ready(Next::Replayed(delivery)),
+            Some(Item::Pause(reply)) => Poll::Ready(Next::Pause(reply)),
+            // The node is stopping. The silent nodes stay left out, so that no cursor passes their messages.
+            Some(Item::Live(_)) | None => Poll::Pending,
+        }
     }
 
     fn poll_live(&mut self, context: &mut Context<'_>) -> Poll<Next> {

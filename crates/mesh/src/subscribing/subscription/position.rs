@@ -65,10 +65,15 @@ impl StreamPosition {
         self.is_alone = mesh.is_none();
         let following = self.following.entry(instance).or_default();
         following.began = mesh.map(Mesh::earliest_now);
-        following.time = match from {
-            ReplayFrom::Resume(_) | ReplayFrom::Token(..) => from.take_time(),
-            _ => following.began.map(|began| began.time),
+        let (began, times) = (following.began.map(|began| began.time), from.take_times());
+        let wanted_since;
+        (following.time, wanted_since) = match from {
+            ReplayFrom::Resume(_) => (times.map(|of| of.written), times.and_then(|of| of.wanted_since)),
+            ReplayFrom::Live | ReplayFrom::Last(_) => (began, began),
+            ReplayFrom::Time(time) => (began, began.min(Some(time))),
+            _ => (began, None),
         };
+        following.wanted_since = wanted_since.filter(|_| mesh.is_some_and(Mesh::do_clocks_agree));
         let mesh = mesh.map(|mesh| mesh.in_scope(subscription.scope()));
         let absent = mesh.as_ref().map(|mesh| mesh.absentees([])).unwrap_or_default();
         let state = match from {
@@ -163,7 +168,7 @@ impl StreamPosition {
 
     /// Whether the token names a feed whose position is still unknown.
     pub fn has_unplaced(&self) -> bool {
-        self.token.feeds().any(|feed| feed.seq == FeedPosition::LIVE)
+        self.token.has_unplaced()
     }
 
     /// Gives a position to the feeds that had none, as far as their nodes have confirmed the subscription. Unlike

@@ -18,13 +18,14 @@ use std::sync::Arc;
 
 use bellwether_broker::{Delivery, Live, Position, Subscription};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{NodeId, Pattern, Source, Timestamp};
+use bellwether_message::{NodeId, Pattern, Source};
 use bellwether_protocol::replay::plan::{Coverage, Owed, Plan, Request};
 use tokio::sync::{mpsc, oneshot};
 
 pub(super) use self::locate::Locator;
 use self::run::Run;
 use super::live_on_some::LeftOut;
+use super::replay_from::TokenTimes;
 use super::search::Wanted;
 use super::{MessageSelection, ReplayFrom};
 
@@ -97,7 +98,7 @@ pub(super) struct Subscriber {
 pub(super) async fn run(
     (mut locator, mut coverage): (Locator, Coverage),
     subscriber: Subscriber,
-    (from, token_time): (ReplayFrom, Option<Timestamp>),
+    (from, times): (ReplayFrom, Option<TokenTimes>),
     reported_ends: Vec<(Arc<Source>, u64)>,
     anchor: Option<Subscription>,
 ) {
@@ -105,14 +106,15 @@ pub(super) async fn run(
         matches!(from, ReplayFrom::After(_) | ReplayFrom::Resume(_)),
         subscriber.wanted.as_ref(),
     );
-    let dated = (locator.mesh.as_ref().zip(token_time)).filter(|_| !is_planted(Planted::UnnamedNodeSkipped));
+    let dated = (locator.mesh.as_ref().zip(times)).filter(|_| !is_planted(Planted::UnnamedNodeSkipped));
     let request = Request {
         hosts: wanted.map(|wanted| wanted.hosts.clone()).unwrap_or_default(),
         is_of_program: locator.broker.catches_up(),
         reads_history: locator.broker.reads_history() && (is_resume || matches!(from, ReplayFrom::Time(_))),
         is_resume,
         takes_one_round: wanted.is_some_and(|wanted| wanted.query.takes_one_round()),
-        owed: dated.map(|(mesh, time)| Owed::Unnamed(mesh.by_own_clock(time))),
+        owed: dated.map(|(mesh, times)| Owed::Unnamed(mesh.by_own_clock(times.written))),
+        unplaced_since: dated.and_then(|(mesh, times)| mesh.surely_by_own_clock(times.wanted_since?)),
         ..Request::new(locator.instance)
     };
     let replay = async {

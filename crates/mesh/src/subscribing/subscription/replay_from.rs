@@ -28,9 +28,19 @@ pub enum ReplayFrom {
     /// The position of an earlier subscription, one entry for each feed. Also list the nodes that have published nothing yet,
     /// with seq 0: only then is it reported if they publish and restart meanwhile.
     Resume(Vec<FeedPosition>),
-    /// The positions and the time of a [`ResumeToken`].
+    /// The positions and the times of a [`ResumeToken`].
     #[doc(hidden)]
-    Token(Vec<FeedPosition>, Timestamp),
+    Token(Vec<FeedPosition>, TokenTimes),
+}
+
+/// The times of a [`ResumeToken`], by the earliest clock that its writer has known.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TokenTimes {
+    /// Stands for the nodes that it does not name.
+    pub(super) written: Timestamp,
+    /// The time from which the feeds without a position are wanted, if that is known.
+    pub(super) wanted_since: Option<Timestamp>,
 }
 
 impl ReplayFrom {
@@ -45,19 +55,22 @@ impl ReplayFrom {
     pub fn after_token(text: &str) -> Result<Self, ResumeTokenError> {
         let token = ResumeToken::read(text)?;
         Ok(match token.time() {
-            Some(time) => Self::Token(token.feeds().collect(), time),
+            Some(written) => {
+                let wanted_since = token.wanted_since.or((!token.has_unplaced()).then_some(written));
+                Self::Token(token.feeds().collect(), TokenTimes { written, wanted_since })
+            }
             None => Self::Resume(token.feeds().collect()),
         })
     }
 
-    /// Takes the time out of a token, and leaves its positions.
-    pub(super) fn take_time(&mut self) -> Option<Timestamp> {
-        let Self::Token(positions, time) = self else {
+    /// Takes the times out of a token, and leaves its positions.
+    pub(super) fn take_times(&mut self) -> Option<TokenTimes> {
+        let Self::Token(positions, times) = self else {
             return None;
         };
-        let time = *time;
+        let times = *times;
         *self = Self::Resume(std::mem::take(positions));
-        Some(time)
+        Some(times)
     }
 
     /// Replaces earlier epochs of this node whose feeds its present one continues.

@@ -4,23 +4,34 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bellwether_broker::GapCause;
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Source};
 
 use super::writer::State;
-use super::{Fate, Owed, Start, WriterPlan};
+use super::{AFTER_ALL, Fate, Owed, Start, WriterPlan};
 
 impl WriterPlan<'_> {
-    /// Counts a member as silent if it cannot be asked.
-    pub(super) fn await_if_absent(&mut self) {
+    /// Whether it is a member that does not answer, and a program waits for it.
+    pub(super) fn is_expected_back(&self) -> bool {
         let standing = self.standing;
-        let missed = standing.absence.as_ref().filter(|_| standing.is_missed);
-        let unlinked = standing.member.filter(|_| standing.is_unlinked);
-        let unreached = unlinked.max(missed.and_then(|of| (of.fate == Fate::Unreached).then_some(of.epoch)));
-        match self.present().map(|present| self.newest_copied(present)) {
-            _ if missed.is_none() && unlinked.is_none() => {}
-            None if self.writer.own_start().or(self.request.start).is_some() => self.on_silent(),
+        let is_away = standing.absence.is_some() && standing.is_missed || standing.is_unlinked;
+        is_away && self.request.is_of_program && !is_planted(Planted::AbsentMemberSkipped)
+    }
+
+    /// Counts a member as silent if it cannot be asked. It may have more than its configured copies.
+    pub(super) fn await_if_absent(&mut self) {
+        match self.present() {
+            _ if !self.is_expected_back() => return,
+            Some(AFTER_ALL) => {
+                let read = self.writer.own_start().and_then(Start::seen);
+                self.writer.owed = read.map(|(epoch, _)| Owed::From(epoch));
+            }
+            Some(_) => return,
+            None => {}
+        }
+        match self.writer.own_start().or(self.request.start) {
+            Some(_) => self.on_silent(),
             None => self.on_lacking(),
-            Some(newest) => self.writer.is_uncopied |= newest.is_some() && newest < unreached,
         }
     }
 
@@ -124,7 +135,11 @@ impl WriterPlan<'_> {
         let last = (self.standing.member).or(self.standing.absence.as_ref().map(|absence| absence.epoch))?;
         let (epoch, seq) = match self.owed().filter(|_| self.request.is_of_program)? {
             Owed::Retained if !self.stores() => (last, Some(0)),
-            owed @ (Owed::Retained | Owed::From(_)) => (owed.epoch(), Some(0)),
+            owed @ (Owed::Retained | Owed::From(_)) => {
+                let read = self.writer.own_start().and_then(Start::seen);
+                let read = read.filter(|(epoch, _)| *epoch == owed.epoch());
+                (owed.epoch(), Some(read.map_or(0, |(_, seq)| seq)))
+            }
             owed if owed.time().is_some() && last <= owed.epoch() => (last, Some(0)),
             owed => (owed.epoch(), None),
         };

@@ -81,6 +81,9 @@ impl WriterPlan<'_> {
                 // A writer that failed in an earlier round has now sent all since.
                 self.writer.state = State::Answering;
             }
+            if progress.source.epoch == AFTER_ALL {
+                self.await_if_absent();
+            }
             return;
         };
         if let Some(read) = (progress.reading.as_ref()).filter(|_| progress.is_over || progress.seen > Some(0)) {

@@ -26,6 +26,8 @@ pub struct Coverage {
     pub survey: Survey,
     /// The members that may have pieces, are not down, and have not listed them.
     pub unlisted: BTreeMap<NodeId, Unlisted>,
+    /// The newest epoch of each writer that an earlier subscription has seen, perhaps at another node.
+    pub witnessed: BTreeMap<NodeId, Epoch>,
 }
 
 impl Coverage {
@@ -68,6 +70,15 @@ pub struct Standing {
 impl Standing {
     pub(super) fn fate(&self) -> Option<Fate> {
         Some(self.absence.as_ref()?.fate)
+    }
+
+    /// Takes an epoch in which a subscriber has seen it. If this node knows only an earlier one, it may still run.
+    pub fn on_witnessed(&mut self, epoch: Epoch) {
+        let is_outdated = |known: &&mut Absence| known.epoch < epoch && !matches!(known.fate, Fate::Forgotten(_));
+        if let Some(known) = self.absence.as_mut().filter(is_outdated) {
+            (known.epoch, known.fate, known.published) = (epoch, Fate::Unreached, None);
+            self.is_missed = true;
+        }
     }
 
     /// The feed that arrives from it, while it is a member.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use bellwether_broker::{Delivery, EpochEnded, FeedEnd, Gap, GapCause, Located};
 use bellwether_message::{Epoch, Timestamp};
 
-use super::{Failure, Owed, Progress, Sighting, Start, Told, WriterPlan};
+use super::writer::State;
+use super::{AFTER_ALL, Failure, Owed, Progress, Sighting, Start, Told, WriterPlan};
 use crate::catch_up::{History, begun_at};
 use crate::life::EndedEpochs;
 use crate::replay::ReplayStart;
@@ -16,9 +17,10 @@ impl WriterPlan<'_> {
         let owed = self.owed().filter(|_| self.gives_up || !self.writer.is_untold)?;
         let is_open = match owed.time() {
             Some(time) => (self.standing.arriving).is_none_or(|feed| feed.epoch != present || feed.at >= time),
-            None => owed.epoch() < present,
+            None => owed.epoch() < present || owed == Owed::Unplaced(present) && self.request.unplaced_since.is_some(),
         };
-        is_open.then_some(owed)
+        let waits_after_copies = present == AFTER_ALL && self.writer.state == State::Awaited && self.is_expected_back();
+        (is_open && !waits_after_copies).then_some(owed)
     }
 
     /// The earlier epochs that are lost unless they can be read; `None` if the writer has yet to name them.
@@ -40,6 +42,16 @@ impl WriterPlan<'_> {
     fn owed_in_history(&mut self, present: Epoch, owed: Owed, told: &History, known: &EndedEpochs) -> BTreeSet<Epoch> {
         let stores = told.is_stored && !told.is_kept;
         self.writer.told = Some((stores, told.earlier.first().copied().unwrap_or(present)));
+        let began = match (owed, self.request.unplaced_since) {
+            (Owed::Unplaced(epoch), Some(since)) if epoch <= present && told.epoch == present => {
+                told.timeline.locate(self.coverage.now.since(since))
+            }
+            _ => None,
+        };
+        if let Some(Located::InEpoch { before, until, time }) = began {
+            self.place_between(present, (before, until), time);
+            return BTreeSet::new();
+        }
         let by_its_clock = match (owed.time()).map(|time| told.timeline.locate(self.coverage.now.since(time))) {
             None => None,
             Some(Some(Located::BeforeEpoch(time))) => Some(time),
@@ -56,6 +68,28 @@ impl WriterPlan<'_> {
             self.place_unnamed(present, time, running, &told.ends);
         }
         let mut epochs = self.seen_epochs(owed);
+        if let Some(Located::BeforeEpoch(time)) = began {
+            if moment == present {
+                self.place_between(present, (0, 0), None);
+                return BTreeSet::new();
+            }
+            let has_later = |epoch: &Epoch| !(told.ends.iter()).any(|(of, end)| of == epoch && end.is_before(time));
+            if let Some(epoch) = running.filter(|epoch| stores && has_later(epoch)) {
+                // Its clock may have been set, so what a search by time passes over is reported.
+                let at = ReplayStart::Time(time.as_millis());
+                let is_whole = epoch >= begun_at(time);
+                (self.writer).set_start(
+                    present,
+                    if is_whole {
+                        Start::of_epoch(epoch)
+                    } else {
+                        Start { epoch, at }
+                    },
+                );
+                self.writer.unplaced = (!is_whole).then_some(epoch);
+                epochs.extend(earlier().filter(|later| *later > epoch && !is_whole));
+            }
+        }
         // A disk has nothing of an epoch without messages.
         epochs.extend(earlier().filter(|epoch| *epoch > moment && !stores));
         // A writer that has lost its data directory has forgotten its epochs.
@@ -69,6 +103,16 @@ impl WriterPlan<'_> {
         }
         epochs.retain(|epoch| !told.continued.contains(epoch));
         self.learn_ends(&told.ends, owed.since().min(by_its_clock), epochs)
+    }
+
+    /// Sets the start of a subscription that began between two seqs of the present feed, at a time of the writer's clock. Without
+    /// that time, the messages in between are a gap.
+    fn place_between(&mut self, present: Epoch, (before, until): (u64, u64), time: Option<Timestamp>) {
+        let seen = if time.is_some() { before } else { until };
+        self.reports
+            .extend(self.gap(present, before, seen, GapCause::Unreachable));
+        self.writer.set_start(present, Start::after(present, seen));
+        (self.writer.unplaced, self.writer.older) = (None, time.map(|time| (present, until, time)));
     }
 
     /// Sets the start of a writer that a token of this time does not name. The epoch `running` had begun before the token.
@@ -180,7 +224,9 @@ impl WriterPlan<'_> {
             if feed.has_ended || last == 0 && is_whole || is_too_old {
                 continue;
             }
-            let (gap, end) = (self.gap(epoch, feed.seen, last, cause), last.max(feed.seen));
+            let too_old = since.map_or(0, |since| self.coverage.survey.last_before(&self.node, epoch, since));
+            let seen = feed.seen.max(too_old);
+            let (gap, end) = (self.gap(epoch, seen, last, cause), last.max(seen));
             let is_remembered = self.writer.told.is_some_and(|(_, first)| first <= epoch);
             self.writer.may_be_held |= !is_whole && feed.reported_end.is_none() || gap.is_some() && !is_remembered;
             self.writer.feed(epoch).has_ended = true;

@@ -58,6 +58,7 @@ pub struct Progress {
     pub(super) through: u64,
     pub(super) is_from_pieces: bool,
     pub(super) has_failed: bool,
+    pub(super) has_deliveries: bool,
     /// No feed follows the feed that was read.
     pub(super) is_over: bool,
 }
@@ -86,6 +87,7 @@ impl Progress {
             through: read.through,
             is_from_pieces: matches!(read.holder, Holder::Pieces(_)),
             has_failed: false,
+            has_deliveries: false,
             is_over: false,
         }
     }

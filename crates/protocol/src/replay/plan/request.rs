@@ -27,6 +27,8 @@ pub struct Request {
     pub start: Option<Start>,
     /// What is owed of such writers; `None`: only their present epochs.
     pub owed: Option<Owed>,
+    /// The time from which the feeds are wanted in which an earlier subscription had no position, by this node's clock.
+    pub unplaced_since: Option<Timestamp>,
     /// Whether it begins after a message whose time is unknown.
     pub is_undated: bool,
 }
@@ -43,6 +45,7 @@ impl Request {
             takes_one_round: false,
             start: None,
             owed: None,
+            unplaced_since: None,
             is_undated: false,
         }
     }

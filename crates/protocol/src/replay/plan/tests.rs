@@ -65,6 +65,7 @@ fn plan(writer: Standing, holder: Standing) -> Plan {
         copies: BTreeMap::new(),
         survey: Survey::default(),
         unlisted: BTreeMap::new(),
+        witnessed: BTreeMap::new(),
     };
     Plan::new(request, coverage, &[])
 }
@@ -132,9 +133,9 @@ fn a_running_writer_is_asked_unless_pieces_have_more() {
 
 #[test]
 fn a_configured_copy_is_read_in_place_of_a_writer_which_is_named_if_it_may_have_more() {
-    for (newest, expected) in [(7, "copy:h"), (3, "copy:h lacks:w")] {
-        let mut plan = plan(absent(Fate::Unreached), running());
-        plan.coverage.copies.insert(node("w"), (Epoch(newest), node("h")));
+    for (fate, expected) in [(Fate::Unreached, "copy:h lacks:w"), (Fate::Forgotten(LATER), "copy:h")] {
+        let mut plan = plan(absent(fate), running());
+        plan.coverage.copies.insert(node("w"), (Epoch(7), node("h")));
         assert_eq!(first_round(&mut plan), expected);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bellwether_broker::{Delivery, Gap, GapCause};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Epoch, NodeId, Source};
+use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 
 use super::copies::Copied;
 use super::{AFTER_ALL, Coverage, Failure, Holder, Owed, Progress, Read, Request, Standing, Start};
@@ -53,8 +53,10 @@ pub(super) struct Writer {
     pub(super) unread: BTreeSet<Epoch>,
     /// Owed epochs that are later than all configured copies, and are reported after these.
     pub(super) after_copies: BTreeSet<Epoch>,
-    /// The epoch in which an earlier subscription had no position yet. Its messages before the resume become a gap.
+    /// The epoch in which an earlier subscription had no position yet. Its messages before the start become a gap.
     pub(super) unplaced: Option<Epoch>,
+    /// The messages of this epoch up to this seq are not wanted if they are older than this time.
+    pub(super) older: Option<(Epoch, u64, Timestamp)>,
     /// Set while the pieces of its history are read in its place.
     pub(super) copied: Option<Copied>,
     /// Whether it has the instance on disk, and the first epoch that it remembers, if it has said so.
@@ -63,8 +65,6 @@ pub(super) struct Writer {
     pub(super) is_untold: bool,
     /// It has not answered a read in time, and would hold up the others once more.
     pub(super) is_slow: bool,
-    /// It may still run in an epoch of which its configured copies have nothing.
-    pub(super) is_uncopied: bool,
     /// An epoch was reported of which a node that does not answer may have a copy.
     pub(super) may_be_held: bool,
     /// The last end of the replay has named it.
@@ -124,7 +124,9 @@ impl WriterPlan<'_> {
     /// The epoch in which it can be asked; [`AFTER_ALL`] if only its configured copies can.
     pub(super) fn present(&self) -> Option<Epoch> {
         let running = self.standing.running().map(|feed| feed.epoch);
-        running.or(self.coverage.copies.get(&self.node).map(|_| AFTER_ALL))
+        // Only the writer can tell where its feed was at a time.
+        let copies = self.coverage.copies.get(&self.node);
+        running.or(copies.filter(|_| self.writer.unplaced.is_none()).map(|_| AFTER_ALL))
     }
 
     /// The newest epoch of its configured copies, if these are read in its place.
@@ -151,9 +153,10 @@ impl WriterPlan<'_> {
         Some(Start { epoch, at })
     }
 
-    /// Whether its messages wait until it has named its earlier epochs. On disk they do not: there may be copies.
+    /// Whether its messages wait until it has named its earlier epochs. On disk they do only for a position: there may be
+    /// copies.
     pub(super) fn awaits_history(&self) -> bool {
-        self.writer.is_untold && !self.stores()
+        self.writer.is_untold && (!self.stores() || self.writer.unplaced.is_some())
     }
 
     /// Records that the replay lacks something that only this writer could say.
@@ -179,7 +182,9 @@ impl WriterPlan<'_> {
             None if is_placed_now => Owed::Unplaced(epoch),
             None => Owed::From(epoch.next()),
         });
-        let (present, after) = (self.present(), seq.map(|seq| Start::after(epoch, seq)));
+        let waits = is_placed_now && self.is_expected_back();
+        let present = self.present().filter(|present| *present != AFTER_ALL || !waits);
+        let after = seq.map(|seq| Start::after(epoch, seq));
         let is_ahead_of_copies = (present.and_then(|of| self.newest_copied(of))).is_some_and(|newest| newest < epoch);
         let has_start = match present {
             // The subscriber misses nothing of the epochs before.
@@ -209,9 +214,8 @@ impl WriterPlan<'_> {
 
     /// Resumes where the writer was read, if it was started again since. Returns whether it was.
     pub(super) fn follow_restart(&mut self, present: Epoch) -> bool {
-        let read = self.writer.own_start().filter(|_| !self.writer.has_start_in(present));
-        match (self.writer.unplaced, read.and_then(Start::seen)) {
-            _ if present == AFTER_ALL => return false,
+        match (self.writer.unplaced, self.writer.own_start().and_then(Start::seen)) {
+            _ if present == AFTER_ALL || self.writer.has_start_in(present) => return false,
             (Some(epoch), _) if epoch < present => self.resume(epoch, None),
             (_, Some((epoch, seq))) if epoch < present => self.resume(epoch, Some(seq)),
             _ => return false,
@@ -224,7 +228,12 @@ impl WriterPlan<'_> {
         let start = self.start(present).filter(|_| self.writer.copied.is_none())?;
         match through {
             _ if self.awaits_history() => self.on_silent(),
-            Some(through) if start.seen() >= Some((present, through)) => self.writer.state = State::Answering,
+            Some(through) if start.seen() >= Some((present, through)) => {
+                // A writer that is out of reach may have more than has arrived here.
+                if self.writer.state != State::Awaited || !self.writer.is_slow && !self.is_expected_back() {
+                    self.writer.state = State::Answering;
+                }
+            }
             Some(_) if self.writer.is_slow => {}
             Some(through) => return self.read(present, start, through),
             // It was read to its end, and has no live messages.
@@ -263,9 +272,22 @@ impl WriterPlan<'_> {
         is_damage.then(|| self.coverage.survey.around_damage(gap, holder))?
     }
 
+    /// Whether a read has come to the end of the configured copies, but not to that of the feed, which its writer may have.
+    fn is_at_end_of_copies(&self, done: &Progress) -> bool {
+        let newest = self.newest_copied(done.source.epoch);
+        let is_newest = (newest.zip(done.past())).is_some_and(|(newest, read)| read.epoch >= newest);
+        is_newest && done.is_cut && !done.is_from_pieces && self.is_expected_back() && !self.gives_up
+    }
+
     /// The read that follows a complete one in the same round.
     pub fn next_read(&mut self, done: &mut Progress) -> Option<Read> {
         let present = done.source.epoch;
+        if self.is_at_end_of_copies(done) {
+            // The writer's next messages may be too old as well.
+            let is_by_time = matches!(self.start(present)?.at, ReplayStart::Time(_));
+            done.seen.take_if(|_| is_by_time && !done.has_deliveries);
+            return None;
+        }
         if let Some(past) = done.past() {
             let start = Start::of_epoch(past.epoch.next());
             self.writer.set_start(present, start);
@@ -283,13 +305,22 @@ impl WriterPlan<'_> {
     /// Takes a part of a feed, and adds the gaps and the end that belong before and after its `deliveries`.
     pub fn on_part(&mut self, progress: &mut Progress, deliveries: &mut VecDeque<Delivery>) {
         self.report_skipped(progress);
-        if self.writer.unplaced.take().is_some() {
+        if let Some((epoch, until, time)) = self.writer.older {
+            deliveries.retain(|delivery| {
+                !matches!(delivery, Delivery::Message(message)
+                    if message.source().epoch == epoch && message.seq() <= until && message.timestamp() < time)
+            });
+        }
+        progress.has_deliveries |= !deliveries.is_empty();
+        if let (Some(_), Some(reading)) = (self.writer.unplaced.take(), &progress.reading) {
             let before = (deliveries.front().and_then(Delivery::extent)).map(|(_, first, _)| first - 1);
             let last = before.or(progress.seen).unwrap_or(0);
-            if let Some(gap) = self.gap(progress.source.epoch, 0, last, GapCause::Unreachable) {
+            if let Some(gap) = self.gap(reading.epoch, 0, last, GapCause::Unreachable) {
                 deliveries.push_front(gap);
             }
-        } else if let Some(past) = progress.past().filter(|_| progress.is_complete) {
+        }
+        let is_over = progress.is_complete && !self.is_at_end_of_copies(progress);
+        if let Some(past) = progress.past().filter(|_| is_over) {
             if progress.is_cut && (progress.is_from_pieces || self.request.reads_history && !self.stores()) {
                 // History breaks off, and this node may know of later messages.
                 let (seen, (last, is_whole)) = (progress.seen.unwrap_or(0), self.known_end(past.epoch));
@@ -320,8 +351,8 @@ impl WriterPlan<'_> {
         if through == u64::MAX {
             return;
         }
-        if self.writer.unplaced.take().is_some() {
-            self.writer.set_start(present, Start::of_epoch(present));
+        if let Some(epoch) = self.writer.unplaced.take() {
+            self.writer.set_start(present, Start::of_epoch(epoch.min(present)));
         }
         let Some((epoch, mut seen)) = self.start(present).and_then(Start::seen) else {
             return;

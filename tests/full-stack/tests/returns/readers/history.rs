@@ -179,3 +179,12 @@ async fn a_search_of_a_reinstalled_host_names_the_holder_that_is_down() {
         assert_eq!(describe(&got), expected);
     }
 }
+
+#[test]
+fn a_period_that_begins_in_an_outage_lacks_no_earlier_message() {
+    for outage in [60, 400] {
+        let story =
+            format!("history, watch 1, sell 2, wait 5, kill 2, wait {outage}, start 2, wait 10, sell 2, replay 1 40");
+        assert_eq!(holds(&ONE_MESH, &story).got, ["| end? 2 live", "| 2 live"], "{story}");
+    }
+}

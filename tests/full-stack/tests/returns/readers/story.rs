@@ -11,6 +11,7 @@ use bellwether_full_stack::rng::Fingerprint;
 use bellwether_full_stack::subscriber::kind_of;
 use bellwether_history::{Event, Kind, NodeEpoch};
 use bellwether_lock::Mutex;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::history::{Comparison, Origin};
@@ -34,6 +35,8 @@ struct Client {
     /// The number of a subscription, and its token.
     cursor: Option<(u64, String)>,
     got: Vec<String>,
+    /// How many further deliveries it takes; `None`: all.
+    credit: watch::Sender<Option<u64>>,
 }
 
 struct Stage {
@@ -46,6 +49,8 @@ struct Stage {
     clients: [Arc<Mutex<Client>>; 2],
     /// The open subscriptions, each with its host and number.
     reading: Vec<(usize, NodeEpoch, u64, JoinHandle<()>)>,
+    /// The subscriptions of other clients, which are never read.
+    watching: Vec<(usize, ClientSubscription)>,
     cut: Option<(usize, u64)>,
     calls: u64,
     sold: u64,
@@ -57,6 +62,8 @@ struct Stage {
 /// - `stop H`, `kill H`, `start H`, `restart H`, `forget H`, `cut H`, `heal`, `clock H SECONDS` and `wait SECONDS`;
 /// - `wipe H` deletes the data directory of a node that does not run, and `copies` turns these on for later starts;
 /// - `open H` subscribes or resumes, `replay H SECONDS` looks back, and `close` disconnects;
+/// - `take N` lets the client take only so many deliveries, until `read` or the stop of its host;
+/// - `watch H` lets another client subscribe to the same topics;
 /// - `compare` reads the whole past in each way at each running host.
 ///
 /// A first step `history H…` gives all hosts history, and takes `logging` in place of `events`. The named hosts store it.
@@ -75,6 +82,7 @@ pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
         record: Record::default(),
         clients: Default::default(),
         reading: Vec::new(),
+        watching: Vec::new(),
         cut: None,
         calls: 0,
         sold: 0,
@@ -148,6 +156,14 @@ impl Stage {
                 }
             }
             "close" => self.close(),
+            "take" => self.set_credit(Some(seconds().unsigned_abs())),
+            "read" => self.set_credit(None),
+            "watch" => {
+                for instance in self.instances {
+                    let (subscription, _) = subscribe(self.hosts.node(host()), instance, "live").await;
+                    self.watching.push((host(), subscription));
+                }
+            }
             other => panic!("{other}"),
         }
     }
@@ -185,11 +201,21 @@ impl Stage {
             self.close();
         }
         self.hosts.end(host, crashes).await;
+        self.watching.retain(|(at, _)| *at != host);
         if is_read {
+            // It gets what the node has left for it, and a last cursor.
+            self.set_credit(None);
+            sleep(Duration::from_millis(1)).await;
             self.close();
         }
         // Also for a clean stop: `stop` would promise the messages to clients that are away, too.
         self.record.node_event(&ended, Kind::Kill {});
+    }
+
+    fn set_credit(&self, deliveries: Option<u64>) {
+        for client in &self.clients {
+            client.lock().credit.send_replace(deliveries);
+        }
     }
 
     fn close(&mut self) {
@@ -246,10 +272,18 @@ pub(super) async fn subscribe_with(
 }
 
 async fn read(mut subscription: ClientSubscription, sub: u64, client: Arc<Mutex<Client>>, note: impl Fn(Delivery)) {
+    let mut credit = client.lock().credit.subscribe();
     loop {
         client.lock().cursor = subscription.cursor().map(|token| (sub, token));
-        match poll_fn(|context| subscription.poll_event(context, true)).await {
+        let may_deliver = *credit.borrow_and_update() != Some(0);
+        let event = tokio::select! {
+            biased;
+            _ = credit.changed() => continue,
+            event = poll_fn(|context| subscription.poll_event(context, may_deliver)) => event,
+        };
+        match event {
             SubscriptionEvent::Delivery(delivery) => {
+                (client.lock().credit).send_modify(|left| *left = left.map(|left| left - 1));
                 client.lock().got.push(describe(std::slice::from_ref(&delivery)));
                 note(delivery);
             }

@@ -31,6 +31,8 @@ pub(super) struct Following {
     pub(super) began: Option<Moment>,
     /// The time that the token may have for this instance.
     pub(super) time: Option<Timestamp>,
+    /// The time from which the feeds without a position are wanted, unless that is in doubt.
+    pub(super) wanted_since: Option<Timestamp>,
     /// The nodes that were silent at the last end of the replay; `None` before the first.
     pub(super) awaited: Option<Vec<NodeId>>,
     /// Waits until the deliveries before it are recorded.
@@ -139,8 +141,11 @@ impl StreamPosition {
         let Some((own, Some(0))) = subscription.progress().and_then(|of| of.feeds.into_iter().next()) else {
             return false;
         };
-        self.token.complete(instance, &own, 0);
-        true
+        let is_read = subscription.left_out().iter().all(|of| of.node != own.node);
+        if is_read {
+            self.token.complete(instance, &own, 0);
+        }
+        is_read
     }
 
     /// Records that everything up to `seq` of a feed, and in the earlier epochs of its node, is accounted for.
@@ -220,10 +225,11 @@ impl StreamPosition {
         unneeded.map(|feed| feed.source.clone()).collect()
     }
 
-    /// Gives the token the earliest time of its instances.
+    /// Gives the token the earliest times of its instances.
     pub(super) fn date_token(&mut self) {
         let time = self.following.values().map(|of| of.time).min().flatten();
         let unused = Instance::ALL.into_iter().rfind(|of| !self.states.contains_key(of));
         self.token.set_time(time, unused);
+        self.token.wanted_since = self.following.values().map(|of| of.wanted_since).min().flatten();
     }
 }

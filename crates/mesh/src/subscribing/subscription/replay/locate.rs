@@ -46,6 +46,7 @@ impl Locator {
             copies: BTreeMap::new(),
             survey: Survey::default(),
             unlisted: BTreeMap::new(),
+            witnessed: BTreeMap::new(),
         };
         this.look(&mut coverage);
         (this, coverage)
@@ -61,7 +62,11 @@ impl Locator {
     pub(super) fn look(
         &self,
         Coverage {
-            now, nodes, unlisted, ..
+            now,
+            nodes,
+            unlisted,
+            witnessed,
+            ..
         }: &mut Coverage,
     ) {
         fn of<'a>(nodes: &'a mut BTreeMap<NodeId, Standing>, node: &NodeId) -> &'a mut Standing {
@@ -106,6 +111,9 @@ impl Locator {
             standing.absence = Some(Absence { epoch, fate, published });
             standing.earlier = mesh.epochs_before(node, epoch);
             (standing.is_missed, standing.is_ephemeral) = (missed.binary_search(node).is_ok(), mesh.is_ephemeral(node));
+            if let Some(run) = witnessed.get(node) {
+                standing.on_witnessed(*run);
+            }
         }
     }
 

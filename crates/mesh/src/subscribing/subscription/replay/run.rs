@@ -118,6 +118,9 @@ impl<'a> Run<'a> {
                 positions.extend(all.into_iter().filter(|of| of.instance == self.locator.instance));
                 positions.sort_by_key(|position| position.source.epoch);
                 (self.plan.request).begin_after(positions.last().map(|newest| newest.source.epoch));
+                // Seq 0 may stand for an epoch that has never existed.
+                let runs = positions.iter().filter(|of| of.seq > 0).map(|of| &of.source);
+                self.plan.coverage.witnessed = runs.map(|run| (run.node.clone(), run.epoch)).collect();
             }
         }
         self.look();
@@ -309,7 +312,9 @@ impl<'a> Run<'a> {
         let Paused { live, mut left_out } = paused;
         let end = self.plan.announce().map(|incomplete| self.end(incomplete));
         left_out.retain(|left_out| self.plan.is_awaited(&left_out.node));
-        for node in self.plan.awaited().into_iter().filter(|_| only.is_none()) {
+        // Without a mesh, no node can come back.
+        let waits = only.is_none() && self.locator.mesh.is_some();
+        for node in self.plan.awaited().into_iter().filter(|_| waits) {
             let resume_at = self.plan.resume_position(&node);
             let resume_at = resume_at.map(|(source, seq)| (source, seq.unwrap_or(FeedPosition::LIVE)));
             left_out.push(LeftOut::new(node, resume_at));
