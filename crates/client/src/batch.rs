@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bellwether_message::views::PeerOutcome;
-use bellwether_message::{Draft, Instance, LaterId, MessageId, NodeId, Timestamp};
+use bellwether_message::{Draft, Instance, LaterId, MessageId, Timestamp};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
@@ -21,7 +21,7 @@ use crate::client::{Client, Retry, with_body};
 use crate::connection::Connection;
 use crate::draft_line::{NDJSON, write_line};
 use crate::error::CallError;
-use crate::publish::{PublishError, Published};
+use crate::publish::{PublishError, Published, Unreached};
 use crate::query::Path;
 
 /// Longest answer for one message, in bytes. An answer that lists 256 peers has about 25 KiB.
@@ -265,7 +265,7 @@ pub(crate) struct AnswerLine {
     confirmed: usize,
     required: usize,
     peers: Vec<PeerOutcome>,
-    unreached: Vec<NodeId>,
+    unreached: Option<Box<Unreached>>,
     warning: Option<String>,
     line: Option<u64>,
     pub(crate) error: String,

@@ -38,15 +38,23 @@ pub struct Published {
     /// The outcome at each peer that wanted the message, if confirmations were requested.
     #[serde(default)]
     pub peers: Vec<PeerOutcome>,
-    /// If all had to confirm: the members that the node does not reach. Their newest subscribers may lack the message.
+    /// Boxed, to keep [`PublishError`] small.
     #[serde(default)]
-    pub unreached: Vec<NodeId>,
+    pub(crate) unreached: Option<Box<Unreached>>,
     /// Says why a message that looks like an alert, a metric or a health report has no effect.
     #[serde(default)]
     pub warning: Option<String>,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct Unreached(Vec<NodeId>);
+
 impl Published {
+    /// If all had to confirm: the members that the node does not reach. Their newest subscribers may lack the message.
+    pub fn unreached(&self) -> &[NodeId] {
+        self.unreached.as_ref().map_or(&[], |hosts| &hosts.0)
+    }
+
     /// Whether as many peers as required have confirmed the message.
     pub fn is_confirmed(&self) -> bool {
         self.confirmed >= self.required

@@ -65,7 +65,7 @@ impl DraftOptions {
 
 /// Says which hosts `--confirm all` could not ask, if any.
 pub(crate) fn unreached_warning(published: &Published) -> Option<String> {
-    let hosts = shortened(&published.unreached, ", ");
+    let hosts = shortened(published.unreached(), ", ");
     (!hosts.is_empty()).then(|| format!("not reached: {hosts}; new subscribers there may not have the message yet"))
 }
 

@@ -54,12 +54,13 @@ impl Mesh {
         Vec::from_iter(all.filter(|peer| links.wants(peer, instance, topic) != Some(false)))
     }
 
-    /// The members of this zone that may run, and to which this node has no link, sorted. It cannot know their new subscribers.
+    /// The members of this zone to which this node has no link, sorted. It cannot know their new subscribers. Those that have
+    /// stopped count, too: they may have been started behind a cut.
     pub fn out_of_reach(&self) -> Vec<NodeId> {
         let zone = self.in_scope(SubscriptionScope::Zone);
-        let absent = zone.absentees([]).into_iter().filter(|it| it.fate == Fate::Unreached);
-        let unlinked = zone.members().into_iter().filter(|it| !it.outbound).map(|it| it.node);
-        Vec::from_iter(BTreeSet::from_iter(absent.map(|it| it.source.node).chain(unlinked)))
+        let mut nodes = BTreeSet::from_iter(zone.absent_members());
+        nodes.extend(zone.members().into_iter().filter(|it| !it.outbound).map(|it| it.node));
+        nodes.into_iter().collect()
     }
 
     /// Like [`await_outcomes`](Self::await_outcomes) for all [possible receivers](Self::possible_receivers), but does not wait

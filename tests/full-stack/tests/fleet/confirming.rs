@@ -87,10 +87,9 @@ async fn a_lost_host_of_another_zone_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_out_of_reach_is_named_and_a_stopped_one_is_not() {
-    let mut fleet = Fleet::of(&[""; 4]).await;
+async fn a_member_that_is_out_of_reach_is_named_whether_it_is_cut_off_or_has_stopped() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
     let out_of_reach = |fleet: &Fleet| fleet.node(1).mesh().unwrap().out_of_reach();
-    fleet.stop(4).await;
     for others in [&[1][..], &[1, 2]] {
         assert_eq!(out_of_reach(&fleet), []);
         let cut = fleet.cut(others, &[3]);
@@ -101,4 +100,6 @@ async fn a_member_that_is_out_of_reach_is_named_and_a_stopped_one_is_not() {
         fleet.net.lift(cut);
         sleep(HEALED_WITHIN).await;
     }
+    fleet.stop(2).await;
+    assert_eq!(out_of_reach(&fleet), [id(2)]);
 }
