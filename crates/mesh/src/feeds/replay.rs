@@ -85,7 +85,7 @@ pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayR
             request,
             replays,
             feed: None,
-            is_source_silent: false,
+            copied_until: None,
             parts: &sender,
         };
         let read = tokio::select! {

@@ -125,6 +125,10 @@ async fn messages_are_read_from_copies_and_come_back_to_their_writer() {
     let b = with_other_secret("b", &[]).await;
     let c = with_other_secret("c", &[&b]).await;
     let nodes = linked([b, c]).await;
+    for node in &nodes {
+        // Fails at a node that has stopped before it had noted the writer's return.
+        let _ = node.forget(&"a".parse().unwrap()).await;
+    }
     let all = ["a1", "a2", "a3", "ended a6", "a1", "ended a1", "live 4 []"];
     replays(&nodes, ReplayFrom::Earliest, &all).await;
 }

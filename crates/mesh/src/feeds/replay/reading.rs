@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Instance, NodeId, Source};
+use bellwether_message::{Epoch, Instance, NodeId, Source};
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::replay::{Query, ReplayRequest, ReplayStart};
 use tokio::sync::mpsc;
@@ -34,8 +34,8 @@ pub(super) struct Reading<'a> {
     pub(super) replays: Replays,
     /// The feed that is read.
     pub(super) feed: Option<Arc<Source>>,
-    /// Whether copies are read only because the source does not answer at present.
-    pub(super) is_source_silent: bool,
+    /// The newest epoch of a copy that is read only because the source does not answer at present.
+    pub(super) copied_until: Option<Epoch>,
     pub(super) parts: &'a mpsc::Sender<Result<Part, ReplayError>>,
 }
 
@@ -65,12 +65,13 @@ impl Reading<'_> {
             Some(instance) => find_copies(self.shared, instance, Some(&self.source.node)).await,
             None => Vec::new(),
         };
-        self.is_source_silent = err.may_pass()
+        let is_silent = err.may_pass()
             && (self.shared.members.borrow().iter()).any(|member| {
                 member.state != MemberState::Own
                     && (&member.node, member.epoch) == (&self.source.node, self.source.epoch)
             });
         for found in found {
+            self.copied_until = is_silent.then_some(Epoch(found.holding.last_epoch));
             match self.read_from_holder(&found.holder).await {
                 Ok(true) => return Ok(()),
                 // The source may have more.
@@ -154,7 +155,7 @@ impl Reading<'_> {
                 let is_long = turn >= MAX_TURNS && self.request.through == u64::MAX && !is_past;
                 let is_long = is_long && !self.request.query.0.as_deref().is_some_and(Query::takes_one_round);
                 let may_have_more = match is_past {
-                    true => part.is_cut && self.is_source_silent,
+                    true => part.is_cut && self.copied_until.is_some_and(|newest| feed.epoch >= newest),
                     false => seen < self.request.through,
                 };
                 let is_end_of_copy = part.is_last && holder.is_some() && may_have_more;

@@ -151,7 +151,8 @@ impl WriterPlan<'_> {
     }
 
     /// Takes the beginning of a read from `start`. Afterwards the writer starts in an earlier epoch only if that is to be read.
-    pub fn on_begun(&mut self, start: Start, progress: &Progress, failure: Option<Failure>) {
+    /// Returns whether the read may go on.
+    pub fn on_begun(&mut self, start: Start, progress: &Progress, failure: Option<Failure>) -> bool {
         if let Some(failure) = failure {
             self.writer.is_slow |= failure == Failure::Slow;
             self.on_silent();
@@ -165,11 +166,15 @@ impl WriterPlan<'_> {
             None if self.stores() || self.first_listed(start).is_some() => start.epoch,
             None => progress.source.epoch,
         };
+        // Its clock may have been set back, so a search by time must not pass over messages of a later epoch.
+        let is_whole = self.writer.unplaced.take_if(|unplaced| *unplaced < epoch).is_some();
         let at = match start.at {
+            _ if is_whole => ReplayStart::Seq(1),
             ReplayStart::Seq(_) if epoch != start.epoch => ReplayStart::Seq(1),
             at => at,
         };
         self.writer.set_start(progress.source.epoch, Start { epoch, at });
+        !is_whole
     }
 
     /// Reports the owed `epochs` before the first that is read.

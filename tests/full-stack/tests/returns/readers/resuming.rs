@@ -46,7 +46,13 @@ fn a_cursor_of_a_subscription_that_began_during_a_cut_gets_all_since_then() {
 }
 
 #[test]
-fn such_a_cursor_gets_a_gap_if_clocks_differ() {
+fn a_cursor_of_an_outage_gets_no_gap_for_other_topics_of_a_later_epoch() {
+    let story = "sell 2, kill 2, wait 15, open 1, close, start 2, wait 5, chat 2, sell 2, open 3";
+    assert_eq!(holds(&ONE_MESH, story).got, ["| | end? 2 live"; 2]);
+}
+
+#[test]
+fn a_cursor_without_a_position_gets_a_gap_if_clocks_differ() {
     let story = "clock 1 3600, wait 35, sell 2, cut 2, wait 15, open 1, sell 2, close, heal, wait 15, open 3";
     assert_eq!(holds(&ONE_MESH, story).got, ["| | gap:2 live"; 2]);
 }

@@ -175,10 +175,10 @@ impl<'a> Run<'a> {
         }
         for (start, mut feed) in opened {
             let failure = feed.begun().await.err().map(|err| err.failure());
-            self.plan.of(feed.node()).on_begun(start, &feed.progress, failure);
+            let goes_on = self.plan.of(feed.node()).on_begun(start, &feed.progress, failure);
             // If another node has restarted before the first round, this feed was opened before.
             self.opened.retain(|earlier| earlier.node() != feed.node());
-            self.opened.push(feed);
+            self.opened.extend(goes_on.then_some(feed));
         }
         self.plan.end_settling();
         self.report().await
