@@ -1,6 +1,6 @@
 //! The layer under all client protocols: HTTP, WebSocket, Phoenix channels and NATS. A listener only translates.
 //!
-//! - **Connections.** [`Connections`] accepts clients, within limits. [`Transport`] is the way in which a client is
+//! - **Connections.** [`Connections`] accepts clients on [`sockets`], within limits. [`Transport`] is the way in which a client is
 //!   connected. Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
 //!   lost its access. [`serve_on_threads`] moves clients to the thread that suits them. A connection that leaves
 //!   HTTP continues in a [`Handover`], as a [`ClientSocket`] over a [`WebSocket`].
@@ -21,6 +21,7 @@ mod handover;
 mod log_throttle;
 mod session_watch;
 mod shared_output;
+pub mod sockets;
 mod threads;
 mod transport;
 mod turn;

@@ -9,7 +9,9 @@ use std::time::Duration;
 use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
-use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream, announce_changes, max_payload_bytes};
+use bellwether_delivery::{
+    Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream, announce_changes, max_payload_bytes, sockets,
+};
 use bellwether_mesh::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -107,8 +109,7 @@ impl Nats {
     pub fn bind(mut settings: NatsSettings) -> Result<Self, BindError> {
         let listen = settings.listen;
         let bind = |listen: SocketAddr| {
-            let listener = std::net::TcpListener::bind(listen)?;
-            listener.set_nonblocking(true)?;
+            let listener = sockets::listen(listen)?;
             Ok((listener.local_addr()?, listener))
         };
         let (local_addr, listener) = bind(listen).map_err(|source| BindError { listen, source })?;
@@ -232,9 +233,7 @@ struct AcceptedConnection {
 
 impl AcceptedConnection {
     async fn serve(self, mut stream: TcpStream, stop: CancellationToken) {
-        if let Err(err) = stream.set_nodelay(true) {
-            tracing::debug!(%err, "cannot set TCP_NODELAY for a NATS client");
-        }
+        sockets::prepare(&stream);
         let mut urls = self.server.urls.clone();
         // `INFO` has the current addresses.
         urls.mark_unchanged();

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bellwether_delivery::Transport;
+use bellwether_delivery::sockets::{listen, prepare};
 use rustls::ServerConfig;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::watch;
@@ -16,21 +16,10 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::http::socket_file::SocketFile;
 
-/// Connections of a proxy that wait to be accepted, unless the system allows fewer. Beyond that, the proxy's kernel tries again.
-const PROXY_BACKLOG: i32 = 16_384;
 /// Time for a client to complete the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the handshake of a proxy on this host. With thousands at once, each waits for all the others.
 const PROXY_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A connection without traffic for this long is checked, and again in this interval.
-const KEEPALIVE: Duration = Duration::from_secs(30);
-/// A client whose host does not answer for this long is gone. One that reads nothing of the output counts as gone, too,
-/// since the kernel does not distinguish them.
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const GONE_AFTER: Duration = Duration::from_secs(120);
-/// Unsent bytes that the kernel may buffer per connection. Anything beyond waits in the process.
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const UNSENT_BYTES: u32 = 128 * 1024;
 
 /// The settings of a TLS listener. Each new connection uses the current ones.
 pub(crate) type Tls = watch::Receiver<Arc<ServerConfig>>;
@@ -81,8 +70,7 @@ pub(crate) enum AcceptedConnection {
 impl BoundListener {
     /// Binds a TCP address.
     pub(crate) fn tcp(addr: SocketAddr, tls: Option<Tls>) -> io::Result<Self> {
-        let listener = std::net::TcpListener::bind(addr)?;
-        listener.set_nonblocking(true)?;
+        let listener = listen(addr)?;
         let local_addr = listener.local_addr()?;
         Ok(Self::Tcp {
             listener,
@@ -111,9 +99,6 @@ impl TeamListener {
     /// Registers the listener with the runtime.
     pub(crate) fn listen(self) -> io::Result<Listener> {
         self.listener.set_nonblocking(true)?;
-        if self.is_on_loopback() {
-            SockRef::from(&self.listener).listen(PROXY_BACKLOG)?;
-        }
         Ok(Listener::Team(TcpListener::from_std(self.listener)?, self.tls))
     }
 }
@@ -176,47 +161,7 @@ async fn secure(stream: TcpStream, tls: TlsAcceptor, within: Duration) -> io::Re
     Ok(Box::new(tokio::time::timeout(within, tls.accept(stream)).await??))
 }
 
-/// Sets the socket options of an accepted connection.
-///
-/// `TCP_NODELAY`: answers and deliveries are small and must not wait for the acknowledgement of the previous one.
-/// `TCP_NOTSENT_LOWAT`: deliveries that a client does not read should wait in its subscriptions, not in the kernel.
-/// There, megabytes would pile up unseen, and a slow reader would look for seconds like one that has stopped. Keepalive
-/// and `TCP_USER_TIMEOUT`: a host that vanishes closes nothing. Without these options, its subscriptions would stay for
-/// a quarter of an hour, and subscriptions without messages forever.
-fn prepare(stream: &TcpStream) {
-    let socket = SockRef::from(stream);
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
-    let prepared = stream
-        .set_nodelay(true)
-        .and_then(|()| socket.set_tcp_keepalive(&keepalive));
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    let prepared = prepared
-        .and_then(|()| socket.set_tcp_notsent_lowat(UNSENT_BYTES))
-        .and_then(|()| socket.set_tcp_user_timeout(Some(GONE_AFTER)));
-    if let Err(err) = prepared {
-        tracing::debug!(%err, "cannot set the options of a client socket");
-    }
-}
-
 /// A client connection of any kind.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_kernel_notices_that_the_host_of_a_client_is_gone() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = TcpStream::connect(listener.local_addr().unwrap());
-        let (_client, accepted) = tokio::join!(client, listener.accept());
-        let (stream, addr) = accepted.unwrap();
-        let socket = SockRef::from(&stream).try_clone().unwrap();
-        let _open = AcceptedConnection::Tcp(stream, addr, None).open().await.unwrap();
-        assert!(socket.keepalive().unwrap());
-        assert_eq!(socket.tcp_keepalive_time().unwrap(), KEEPALIVE);
-        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(GONE_AFTER));
-    }
-}

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 use bellwether::config::{TeamUrl, TlsFiles};
 use bellwether::{Config, Node};
+use bellwether_delivery::sockets::{listen, listen_with};
 use bellwether_gateway::{Gateway, TeamListener};
 use bellwether_problems::{Kind, Problem};
 use bellwether_store::replace_private_file;
@@ -21,7 +22,6 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
 use serde_json::json;
-use socket2::{Domain, Socket, Type};
 use tokio::sync::watch;
 
 use super::files::ListenerTls;
@@ -39,12 +39,12 @@ pub(super) fn bind(
         return Ok((None, None));
     };
     let address = url.listen_address();
-    let (listener, failure) = match TcpListener::bind(address) {
+    let (listener, failure) = match listen(address) {
         Ok(listener) => (Some(listener), None),
         // A cloud translates the public address of a host to the address of an interface.
         Err(err) if err.kind() == ErrorKind::AddrNotAvailable && is_public(address.ip()) => {
             tracing::info!(%address, "no interface has the address in `team_url`; listening at all addresses");
-            let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()));
+            let listener = listen((Ipv4Addr::UNSPECIFIED, address.port()).into());
             listener.map_or_else(|err| (None, Some(err)), |listener| (Some(listener), None))
         }
         // A private address may be that of a VPN which starts later. Other networks must not get in instead.
@@ -67,13 +67,11 @@ pub(super) fn bind(
 
 /// Listens at an address that the host does not have yet. Only Linux allows that.
 fn bind_ahead(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    #[cfg(target_os = "linux")]
-    socket.set_freebind_v4(true)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(128)?;
-    Ok(socket.into())
+    listen_with(address, |_socket| {
+        #[cfg(target_os = "linux")]
+        _socket.set_freebind_v4(true)?;
+        Ok(())
+    })
 }
 
 /// Tells the other nodes the URL, for the links in their pages. While nobody can reach the listener, there is an alert instead.
