@@ -50,7 +50,7 @@ list_routes! {
     ///   foreign_nodes: {node founder: text, since: time}[], members: Member[], links: Link[],
     ///   zone?: text, other_zones?: OtherZone[], without_zone?: text[], nats_own_subjects?: boolean,
     ///   instances: InstanceSnapshot[], own_problems?: {kind subject severity words: text}[],
-    ///   ongoing_alerts?: count|null, carried?: {*: text[]}, zones_apart?: text[][],
+    ///   ongoing_alerts?: count|null, carried?: {*: text[]}, zones_apart?: text[][], usable_memory_bytes?: count|null,
     ///   process: {cpu_ms: count, resident_bytes open_files: count|null}, groups: {*: GroupFigures}}
     /// Link = {peer: text, round_trip_us: count, lanes: {lane: 'urgent'|'events'|'bulk',
     ///   sent_bytes received_bytes lost_packets congestion_window_bytes mtu_bytes: count}[]}

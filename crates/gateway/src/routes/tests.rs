@@ -148,6 +148,7 @@ fn schemas_have_the_fields_of_the_types() {
                     && described.remove("ongoing_alerts")
                     && described.remove("carried")
                     && described.remove("zones_apart")
+                    && described.remove("usable_memory_bytes")
             );
         }
         assert!(!fields.is_empty(), "{schema}");

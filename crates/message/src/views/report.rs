@@ -28,6 +28,8 @@ pub struct NodeReport<State = Snapshot> {
     /// `None` from a node that keeps no history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryReport>,
+    /// The memory that it may use: the limit of its unit or container, or that of its host. `None` up to release 0.7.0.
+    pub usable_memory_bytes: Option<u64>,
 }
 
 /// The history on one node.

@@ -6,8 +6,8 @@ use bellwether_mesh::{GossipFigures, LaneFigures, LinkFigures, Member, MemberSta
 use bellwether_message::views::report::NodeReport;
 use bellwether_message::{Draft, Instance, NodeId, Topic};
 use bellwether_problems::own::Drops;
-use bellwether_reporting::InstanceInfo;
 use bellwether_reporting::alerts::AlertState;
+use bellwether_reporting::{InstanceInfo, usable_memory};
 
 use crate::monitoring::os_process::ProcessFigures;
 use crate::node::Node;
@@ -163,6 +163,7 @@ pub(crate) async fn publish_on_request(node: Node) {
             carried,
             zones_apart: zones_apart.clone(),
             history: node.history().map(|history| history.report()),
+            usable_memory_bytes: usable_memory(),
         }) {
             Ok(json) => {
                 let draft = Draft::new(topic.clone(), EVENT).json(json);

@@ -36,6 +36,8 @@ struct Hierarchy {
     version: Version,
     mount: PathBuf,
     /// The process's own cgroup, relative to the mount.
+    of_process: PathBuf,
+    /// The same, or the one above if that is a service of systemd.
     own: PathBuf,
 }
 
@@ -57,6 +59,17 @@ impl Cgroups {
             cpu_usage: find("cpuacct"),
             cpuset: find("cpuset"),
         }
+    }
+
+    /// The memory above which the kernel kills the process. Unlike in [`memory`](Self::memory), the limit of a service counts.
+    pub(super) fn memory_limit(&self) -> Option<u64> {
+        let memory = self.memory.as_ref()?;
+        let file = match memory.version {
+            Version::Two => "memory.max",
+            Version::One => "memory.limit_in_bytes",
+        };
+        let groups = memory.of_process.ancestors();
+        (groups.filter_map(|group| number(&memory.mount.join(group).join(file)))).min()
     }
 
     /// The smallest memory limit, and its usage.
@@ -147,18 +160,18 @@ impl Hierarchy {
         })?;
         // A container may see only its own part of the hierarchy, with a path that leads out of it.
         let own = Path::new(own).strip_prefix(&mount.root).unwrap_or(Path::new(""));
-        let mut own = match own.components().any(|part| part == Component::ParentDir) {
+        let of_process = match own.components().any(|part| part == Component::ParentDir) {
             true => Path::new(""),
             false => own,
         };
         // The limits of a systemd service protect its host from it. They do not describe a container whose size would
         // matter.
-        if own.extension().is_some_and(|kind| kind == "service") {
-            own = own.parent().unwrap_or(Path::new(""));
-        }
+        let is_service = of_process.extension().is_some_and(|kind| kind == "service");
+        let own = of_process.parent().filter(|_| is_service).unwrap_or(of_process);
         Some(Self {
             version,
             mount: root.join(mount.point.strip_prefix("/").ok()?),
+            of_process: of_process.to_owned(),
             own: own.to_owned(),
         })
     }
@@ -249,8 +262,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// The memory and its use, and the CPUs and their use, with these files: one line of a file on each.
-    fn limits(files: &str) -> (Option<(u64, u64)>, Option<CpuShare>) {
+    /// A folder with these files: one line of a file on each.
+    fn folder_with(files: &str) -> TempDir {
         let root = TempDir::new().unwrap();
         for (name, line) in files.lines().filter_map(|line| line.trim().split_once(": ")) {
             let path = root.path().join(name);
@@ -258,6 +271,12 @@ mod tests {
             let mut file = File::options().create(true).append(true).open(path).unwrap();
             writeln!(file, "{line}").unwrap();
         }
+        root
+    }
+
+    /// The memory and its use, and the CPUs and their use.
+    fn limits(files: &str) -> (Option<(u64, u64)>, Option<CpuShare>) {
+        let root = folder_with(files);
         let cgroups = Cgroups::find(root.path());
         (cgroups.memory().map(|size| (size.total, size.used)), cgroups.cpu())
     }
@@ -330,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_has_no_limits_and_those_of_a_service_are_not_its_own() {
+    fn a_host_has_no_limits_and_those_of_a_service_count_only_for_the_process() {
         let of_service = "
             proc/self/cgroup: 0::/system.slice/bellwether.service
             proc/self/mountinfo: 29 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate
@@ -346,7 +365,8 @@ mod tests {
             cpu/cpu.cfs_period_us: 100000
             cpu/cpuacct.usage: 1
         ";
-        for files in [of_service, unlimited, ""] {
+        for (files, of_process) in [(of_service, Some(1024 * MIB)), (unlimited, None), ("", None)] {
+            assert_eq!(Cgroups::find(folder_with(files).path()).memory_limit(), of_process);
             assert_eq!(limits(files), (None, None), "{files}");
         }
     }

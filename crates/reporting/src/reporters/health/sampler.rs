@@ -330,7 +330,7 @@ fn round_to_hundredths(number: f64) -> f64 {
     (number * 100.0).round() / 100.0
 }
 
-/// Bytes of memory that this process may use: the limit of its cgroup, or else the memory of its host.
+/// Bytes of memory that this process may use: the limit of its unit or container, or else the memory of its host.
 #[doc(hidden)]
 pub fn usable_memory() -> Option<u64> {
     static BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
@@ -338,7 +338,7 @@ pub fn usable_memory() -> Option<u64> {
             system.refresh_memory();
             system.total_memory()
         });
-        let of_cgroup = Cgroups::find(Path::new("/")).memory().map(|size| size.total);
+        let of_cgroup = Cgroups::find(Path::new("/")).memory_limit();
         of_host.into_iter().chain(of_cgroup).filter(|bytes| *bytes > 0).min()
     });
     *BYTES

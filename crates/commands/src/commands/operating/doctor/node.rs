@@ -147,6 +147,9 @@ fn node_status(client: &Client, facts: &Facts, is_for_people: bool) -> Option<Fi
         client.node(),
         queried.uptime_ms / 1_000
     );
+    if let Some(bytes) = facts.reports.get(&queried.node).and_then(|own| own.usable_memory_bytes) {
+        found += &format!("; it may use {} MiB of memory", bytes >> 20);
+    }
     let unlinked = facts::seed_problems(&roster.seeds, &roster.lives, is_for_people);
     if !unlinked.is_empty() && roster.joining.address_problem.is_none() {
         found += &format!("; no link to its seed {}", unlinked.join("; nor to "));
