@@ -74,8 +74,8 @@ impl StreamFormat {
         }
     }
 
-    /// Writes the heartbeat of a subscription.
-    pub(crate) fn heartbeat(&self, subscription: &mut ClientSubscription, out: &mut Vec<u8>) {
+    /// Writes the heartbeat of a subscription. In server-sent events it is a comment, unless `is_event`.
+    pub(crate) fn heartbeat(&self, subscription: &mut ClientSubscription, is_event: bool, out: &mut Vec<u8>) {
         let Self::Sse = self else {
             if let Some(report) = subscription.next_report() {
                 self.notice("subscribed", report, subscription.token(), out);
@@ -83,6 +83,9 @@ impl StreamFormat {
             return;
         };
         let token = subscription.token();
+        if is_event {
+            return self.notice("heartbeat", serde_json::Map::new(), token, out);
+        }
         out.extend_from_slice(b":\n\n");
         if token.is_some() {
             write_id(token, out);

@@ -28,6 +28,9 @@ pub(crate) struct Deliveries {
     records: Option<Box<Filter>>,
     times: NoticeTimes,
     chunk_bytes: usize,
+    /// Whether the heartbeat of server-sent events is an event. Only on request: the Rust client and `bellwether sub` pass on
+    /// every event that they do not know.
+    pub(crate) shows_heartbeat: bool,
 }
 
 impl Deliveries {
@@ -46,6 +49,7 @@ impl Deliveries {
             records: has_records.then(|| Box::new(Filter::new(&search.query))),
             times: search.times,
             chunk_bytes: CHUNK_BYTES.min(queued_bytes),
+            shows_heartbeat: false,
         }
     }
 }
@@ -61,7 +65,8 @@ impl Items for Deliveries {
     }
 
     fn heartbeat(&mut self, out: &mut Output) {
-        out.format.heartbeat(&mut self.subscription, &mut out.chunk);
+        out.format
+            .heartbeat(&mut self.subscription, self.shows_heartbeat, &mut out.chunk);
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {

@@ -60,6 +60,7 @@ list_routes! {
     /// ?records boolean - give each message of logging a `record`; a search then leaves out the topic log_summary
     /// ?presence boolean - also send who is in the room, which is the topic of the first pattern, and who comes and goes
     /// ?enter text ({"color":"red"}) - enter that room under the client's name, with this JSON object of up to 1024 bytes
+    /// ?heartbeat boolean - in server-sent events, send the heartbeat as the event `heartbeat`, which unlike a comment a script can see
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
     /// header last-event-id text - the `id:` of the last event received; the stream continues after it
@@ -98,7 +99,8 @@ pub(crate) async fn subscribe(
     let session = request
         .session
         .map(|(store, name)| NamedSession::start(&api.node, store, name));
-    let deliveries = Deliveries::new(subscription, report, session, (*search, request.has_records), &client);
+    let mut deliveries = Deliveries::new(subscription, report, session, (*search, request.has_records), &client);
+    deliveries.shows_heartbeat = request.shows_heartbeat;
     let endless = (!is_finite).then_some(Extension(Endless));
     Ok((endless, stream::respond(deliveries, request.format, &client)).into_response())
 }
@@ -109,6 +111,7 @@ struct SubscribeRequest {
     filter: SubscriptionFilter,
     format: StreamFormat,
     has_records: bool,
+    shows_heartbeat: bool,
     /// Store and name of a named session.
     session: Option<(String, String)>,
 }
@@ -116,7 +119,7 @@ struct SubscribeRequest {
 impl SubscribeRequest {
     fn parse(pairs: &[(String, String)], headers: &HeaderMap, node: &Node) -> Result<Self, Refusal> {
         let mut patterns = Patterns::default();
-        let (mut format, mut has_records) = (None, false);
+        let (mut format, mut has_records, mut shows_heartbeat) = (None, false, false);
         let (mut from, mut last_event, mut filter) = (None, None, SubscriptionFilter::default());
         let (mut store, mut session) = (None, None);
         let (mut watches, mut enters) = (false, None);
@@ -132,6 +135,7 @@ impl SubscribeRequest {
                 "presence" => watches = query_flag("presence", Some(value))?,
                 "enter" => enters = Some(if value.is_empty() { "true" } else { value.as_str() }),
                 "records" => has_records = query_flag("records", Some(value))?,
+                "heartbeat" => shows_heartbeat = query_flag("heartbeat", Some(value))?,
                 name if search::PARAMETERS.contains(&name) => {
                     search::add(filter.search.get_or_insert_default(), name, value)?
                 }
@@ -142,7 +146,7 @@ impl SubscribeRequest {
                 other => {
                     let words = format!(
                         "unknown parameter `{}`; this path takes pattern, from, {LAST_EVENT_ID_PARAMETER}, severity, \
-                         scope, {}, records, format, presence, enter, session and store",
+                         scope, {}, records, format, heartbeat, presence, enter, session and store",
                         other.escape_debug(),
                         search::PARAMETERS.join(", ")
                     );
@@ -205,6 +209,7 @@ impl SubscribeRequest {
             filter,
             format,
             has_records,
+            shows_heartbeat,
             session: session.map(|session| (store, session)),
         })
     }

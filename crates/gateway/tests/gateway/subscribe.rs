@@ -264,6 +264,27 @@ async fn every_idle_stream_has_heartbeats() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn on_request_the_heartbeat_is_an_event_with_the_resume_token() {
+    let server = TestServer::start().await;
+    let query = "pattern=alerts/quiet&format=sse&heartbeat";
+    let mut events = server.client().await.open(query).await;
+    // Skips the `retry` line and the first event.
+    for _ in 0..6 {
+        events.next_without_deadline().await.unwrap();
+    }
+    server.publish(Instance::Alerts, "other", "x");
+    // The second heartbeat comes although the resume token has not moved again.
+    for _ in 0..2 {
+        let id = events.next_without_deadline().await.unwrap();
+        let feeds = bellwether_delivery::ResumeToken::parse(id.strip_prefix("id: ").unwrap()).unwrap();
+        assert_eq!(feeds.iter().map(|feed| feed.seq).collect::<Vec<_>>(), [1]);
+        for line in ["event: heartbeat", r#"data: {"heartbeat":{}}"#, ""] {
+            assert_eq!(events.next_without_deadline().await.unwrap(), line);
+        }
+    }
+}
+
 #[tokio::test]
 async fn proxies_pass_every_stream_on_at_once() {
     let server = TestServer::start().await;
