@@ -26,7 +26,8 @@ async fn long_polling_works_where_no_web_socket_can_be_opened() {
 #[tokio::test]
 async fn the_examples_of_the_page_work() {
     let lab = Lab::default();
-    let node = lab.node("a").start().await;
+    let access = "[access]\nanonymous = ['publish events:$tokens', 'publish *', 'subscribe *']";
+    let node = lab.node("a").config(&lab.write("a.toml", access)).start().await;
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/reference/phoenix.md");
     node_js("phoenix_page.cjs", &[page, &node.url()]).await;
 }
