@@ -28,6 +28,7 @@ async function answer(request) {
   const route = `${request.method} ${request.url}`;
   if (route === 'GET /') return file('index.html', 'text/html');
   if (route === 'GET /page.js') return file('page.js', 'text/javascript');
+  if (route === 'GET /bellwether.js') return file('bellwether.js', 'text/javascript');
   if (route === 'POST /login') return logIn(await readForm(request));
 
   const name = logins.get(request.headers.cookie?.match(/(?:^|; )board=([\w-]+)/)?.[1] ?? '');
@@ -35,9 +36,7 @@ async function answer(request) {
   if (route === 'GET /notes') return json(notes);
   if (route === 'POST /notes') return addNote(name, await readForm(request));
   if (route === 'POST /token') {
-    const made = await askNode('/v1/tokens', { name, allow_subscribe: [`events:${TOPIC}`], expires: BOARD_EXPIRES });
-    // A duration, because the clock of a browser may be wrong.
-    return json({ token: made.token, validForMs: Date.parse(made.expires_at) - Date.now() });
+    return json(await askNode('/v1/tokens', { name, allow_subscribe: [`events:${TOPIC}`], expires: BOARD_EXPIRES }));
   }
   return { status: 404 };
 }

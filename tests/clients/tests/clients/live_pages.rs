@@ -1,4 +1,4 @@
-//! The manual's settings for nginx, and its example application, as they are printed.
+//! The JavaScript client behind the manual's settings for nginx, and the example application, as they are printed.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use bellwether_tests::deadline::patiently;
+use bellwether_tests::environment::sampled_releases;
 use bellwether_tests::program::find_installed;
-use bellwether_tests::{Client, Lab, Process, wait_until_linked};
+use bellwether_tests::{Client, Lab, NodeCommand, Process, wait_until_linked};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
@@ -104,45 +105,108 @@ async fn through_the_proxy_a_visitor_gets_nothing_and_a_user_only_its_topics() {
 }
 
 #[tokio::test]
-async fn the_board_stays_right_through_an_expired_token_a_rolling_restart_and_a_killed_node() {
-    let lab = Lab::default();
-    let [(of_a, at_a), (of_b, at_b)] = ["a", "b"].map(|name| configure(&lab, name));
-    let a = lab.node("a").config(&of_a).start().await;
-    let b = lab.node("b").config(&of_b).seed(a.mesh()).start().await;
-    let mut nodes = [a, b];
-    wait_until_linked(&nodes).await;
-    let port = bellwether_tests::port::free_on_loopback().port().to_string();
+async fn the_client_publishes_once_asks_renews_and_says_why_it_is_refused() {
+    check_client(None).await;
+}
+
+#[tokio::test]
+async fn the_client_works_with_earlier_releases() {
+    for program in sampled_releases([0, 7, 0]..) {
+        check_client(Some(&program)).await;
+    }
+}
+
+async fn check_client(program: Option<&Path>) {
+    let mut site = Site::start(&["a"], 16, program).await;
+    site.run("client.mjs").await;
+}
+
+/// In its long form, the client has its default times, and the node has to notice the vanished visitor by its own pings.
+#[tokio::test]
+async fn through_all_faults_a_page_gets_each_message_once_or_a_true_gap() {
+    let mut site = Site::start(&["a", "b", "c"], 1_024, None).await;
+    site.run("client_faults.mjs").await;
+}
+
+#[tokio::test]
+async fn the_board_shows_notes_people_and_a_refusal() {
+    let mut site = Site::start(&["a"], 1_024, None).await;
     let mut backend = Command::new("node");
     backend.arg(Path::new(MANUAL).join("examples/board/server.mjs")).envs([
         ("BOARD_USERS", "ann:secret,bob:secret"),
-        ("BOARD_NODES", &nodes.each_ref().map(Process::url).join(",")),
-        ("BOARD_EXPIRES", "6s"),
-        ("BOARD_PORT", &port),
+        ("BOARD_NODES", &site.nodes[0].url()),
+        ("BOARD_PORT", &site.backend.port().to_string()),
     ]);
     let _backend = backend.kill_on_drop(true).spawn().expect("Node.js is installed");
-    patiently("the backend", async || {
-        TcpStream::connect(format!("127.0.0.1:{port}")).await.is_ok()
-    })
-    .await;
-    let to_backend = location_of_the_backend().replace(":3000", &format!(":{port}"));
-    let (_nginx, site) = start_nginx(&lab, &[at_a, at_b], &to_backend).await;
+    patiently("the backend", async || TcpStream::connect(site.backend).await.is_ok()).await;
+    site.run("board.mjs").await;
+}
 
-    node_js_with_orders("board.mjs", &[format!("http://{site}")], async |verb, name| {
-        let (index, config) = if name == "a" { (0, &of_a) } else { (1, &of_b) };
-        if verb == "kill" {
-            nodes[index].kill().await;
-            return;
+/// Nodes behind nginx, which passes all other requests to the address `backend`.
+struct Site {
+    nodes: Vec<Process>,
+    configs: Vec<PathBuf>,
+    backlog_messages: usize,
+    program: Option<PathBuf>,
+    backend: SocketAddr,
+    address: SocketAddr,
+    _nginx: Child,
+    lab: Lab,
+}
+
+impl Site {
+    async fn start(names: &[&str], backlog_messages: usize, program: Option<&Path>) -> Self {
+        let (lab, backend) = (Lab::default(), bellwether_tests::port::free_on_loopback());
+        let (configs, listeners): (Vec<_>, Vec<_>) = names.iter().map(|name| configure(&lab, name)).unzip();
+        let to_backend = location_of_the_backend().replace("127.0.0.1:3000", &backend.to_string());
+        let (nginx, address) = start_nginx(&lab, &listeners, &to_backend).await;
+        let mut site = Self {
+            nodes: Vec::new(),
+            configs,
+            backlog_messages,
+            program: program.map(Path::to_owned),
+            backend,
+            address,
+            _nginx: nginx,
+            lab,
+        };
+        for (index, name) in names.iter().enumerate() {
+            let node = site.node(index, name).start().await;
+            site.nodes.push(node);
         }
-        nodes[index].terminate().await;
-        let again = lab
-            .node(name)
-            .config(config)
-            .listen(nodes[index].mesh())
-            .http(nodes[index].http());
-        nodes[index] = again.seed(nodes[1 - index].mesh()).start().await;
-        wait_until_linked(&nodes).await;
-    })
-    .await;
+        wait_until_linked(&site.nodes).await;
+        site
+    }
+
+    fn node(&self, index: usize, name: &str) -> NodeCommand {
+        let node = self.lab.node(name).config(&self.configs[index]);
+        let node = node.variable("BELLWETHER_EVENTS_BACKLOG_MESSAGES", self.backlog_messages.to_string());
+        let node = self.program.iter().fold(node, |node, program| node.program(program));
+        let others = self.nodes.iter().filter(|other| other.name() != name);
+        others.take(1).fold(node, |node, other| node.seed(other.mesh()))
+    }
+
+    /// Runs a program with the arguments `SITE BACKEND_PORT NODE...`, and carries out its orders.
+    async fn run(&mut self, program: &str) {
+        let mut arguments = vec![format!("http://{}", self.address), self.backend.port().to_string()];
+        arguments.extend(self.nodes.iter().map(Process::url));
+        node_js_with_orders(program, &arguments, async |verb, name| {
+            let index = self.nodes.iter().position(|node| node.name() == name);
+            match (verb, index) {
+                ("block", _) => self.nodes[0].run(&format!("token block {name}")).await.expect(0, &[]),
+                ("kill", Some(index)) => _ = self.nodes[index].kill().await,
+                ("stop", Some(index)) => assert_eq!(self.nodes[index].terminate().await, 0),
+                ("start", Some(index)) => {
+                    let ended = &self.nodes[index];
+                    let again = self.node(index, name).listen(ended.mesh()).http(ended.http());
+                    self.nodes[index] = again.start().await;
+                    wait_until_linked(&self.nodes).await;
+                }
+                _ => panic!("unknown order: {verb} {name}"),
+            }
+        })
+        .await;
+    }
 }
 
 /// The last location in the board's `nginx.conf`. The location before it must be the one that the manual prints.
@@ -193,7 +257,7 @@ async fn start_nginx(lab: &Lab, listeners: &[SocketAddr], further_locations: &st
 }
 
 /// The first block of a page in this language.
-fn block(page: &str, language: &str) -> String {
+pub(crate) fn block(page: &str, language: &str) -> String {
     let text = std::fs::read_to_string(Path::new(MANUAL).join(page)).unwrap();
     let (_, rest) = text
         .split_once(&format!("```{language}\n"))
