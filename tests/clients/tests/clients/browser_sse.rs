@@ -9,8 +9,7 @@ use bellwether_tests::Lab;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 
-use crate::languages::save;
-use crate::program::{command, node_js};
+use crate::program::command;
 
 /// Long, since a browser takes some time to start.
 const WITHIN: Duration = Duration::from_secs(30);
@@ -126,12 +125,4 @@ async fn an_event_source_gets_a_gap_for_missed_messages() {
     let kept: Vec<_> = (100 - messages.len()..100).map(|number| number.to_string()).collect();
     assert_eq!(messages, kept, "{events:?}");
     browser.close().await;
-}
-
-#[tokio::test]
-async fn the_script_of_the_manual_resumes_after_the_502_of_a_proxy() {
-    let lab = Lab::default();
-    let node = lab.node("a").start().await;
-    let script = save(&lab, &[], ("javascript", "In a browser"), "follow.js");
-    node_js("browser_proxy.mjs", &[&node.url(), script.to_str().unwrap()]).await;
 }

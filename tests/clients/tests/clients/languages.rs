@@ -18,6 +18,7 @@ use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::live_pages::block;
 use crate::program::{build_go, installed, is_installed_from_conda};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/languages");
@@ -49,6 +50,24 @@ async fn a_client_generated_for_typescript_compiles_reports_and_refuses_wrong_on
     .await;
     let mut report = Running::start(Command::new("node").arg(lab.folder().join("report.mjs")));
     report.until("id: 'health/a/", 1).await;
+}
+
+#[tokio::test]
+async fn the_packed_javascript_client_has_types_for_its_examples_and_refuses_wrong_calls() {
+    let lab = Lab::default();
+    let folder = install_javascript_client(&lab).await;
+    let page = block("live-pages.md", "js").replace("./bellwether.js", "bellwether");
+    for (file, code) in [
+        ("signups.mts", &*code(("javascript", "Publish and subscribe"))),
+        ("page.mts", &page),
+        ("calls.mts", include_str!("../../programs/typed_client.mts")),
+    ] {
+        std::fs::write(folder.join(file), code).unwrap();
+    }
+    let mut tsc = Command::new(installed().join("node/node_modules/.bin/tsc"));
+    let arguments = "--strict --noEmit --skipDefaultLibCheck --module nodenext signups.mts page.mts calls.mts";
+    let output = tsc.args(arguments.split(' ')).current_dir(&folder).output().await;
+    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
 }
 
 #[tokio::test]
@@ -103,6 +122,22 @@ pub(crate) fn save(lab: &Lab, nodes: &[Process], section: (&str, &str), file: &s
     lab.write(file, &code)
 }
 
+/// Installs the JavaScript client by the command of its page, into a new folder. Returns that folder.
+async fn install_javascript_client(lab: &Lab) -> PathBuf {
+    let page = std::fs::read_to_string(Path::new(PAGES).join("javascript.md")).expect("the page exists");
+    let line = page.split('`').find(|code| code.contains("npm pack"));
+    let (folder, clone) = (lab.folder().join("app"), Path::new(PAGES).join("../../.."));
+    std::os::unix::fs::symlink(clone, lab.folder().join("bellwether")).expect("a link in the lab's folder");
+    std::fs::create_dir(&folder).expect("a folder in the lab's folder");
+    // Otherwise npm would install into a folder above.
+    lab.write("app/package.json", "{}");
+    let mut command = shell(line.expect("the page has the command"));
+    command.env("npm_config_cache", lab.folder().join("npm"));
+    command.envs([("npm_config_offline", "true"), ("npm_config_update_notifier", "false")]);
+    Finished::of(command.current_dir(&folder)).await.expect(0, &[]);
+    folder
+}
+
 /// Starts the program of a section. `None` if its language is not installed.
 async fn start(lab: &Lab, nodes: &[Process], section: (&str, &str)) -> Option<Running> {
     let file = |name| save(lab, nodes, section, name);
@@ -112,6 +147,11 @@ async fn start(lab: &Lab, nodes: &[Process], section: (&str, &str)) -> Option<Ru
                 .arg("-u")
                 .arg(file("page.py")),
         ),
+        "javascript" if code(section).contains(r#"from "bellwether""#) => {
+            install_javascript_client(lab).await;
+            let mut node = Command::new("node");
+            Running::start(node.arg("--experimental-websocket").arg(file("app/page.mjs")))
+        }
         "javascript" => Running::start(Command::new("node").arg(file("page.mjs"))),
         "go" if !is_installed_from_conda("go") => return None,
         "go" => Running::start(&mut Command::new(build_go(&file("page.go"), lab.folder()).await)),
