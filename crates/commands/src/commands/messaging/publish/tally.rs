@@ -34,9 +34,12 @@ pub(super) struct Tally {
     /// Whether text in another encoding was reported.
     #[serde(skip)]
     has_warned: bool,
-    /// Whether a warning of the node was printed, and one about hosts that are out of reach.
+    /// Whether a warning of the node was printed.
     #[serde(skip)]
-    has_node_warned: [bool; 2],
+    has_node_warned: bool,
+    /// Whether hosts that are out of reach were named.
+    #[serde(skip)]
+    has_named_unreached: bool,
 }
 
 impl Tally {
@@ -84,7 +87,8 @@ impl Tally {
     pub(super) fn warn_once(&mut self, published: Option<&Published>) {
         let line = self.published + self.failed + 1;
         let warnings = published.map(|published| [published.warning.clone(), unreached_warning(published)]);
-        for (warning, is_said) in warnings.into_iter().flatten().zip(&mut self.has_node_warned) {
+        let said = [&mut self.has_node_warned, &mut self.has_named_unreached];
+        for (warning, is_said) in warnings.into_iter().flatten().zip(said) {
             let new = warning.filter(|_| !std::mem::replace(is_said, true));
             print_warnings(new.map(|warning| format!("line {line}: {warning}")));
         }
