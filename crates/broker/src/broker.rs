@@ -196,7 +196,7 @@ impl Broker {
                 state.give_up_catch_ups(&mut pushed, |running| running.is_overdue(now));
                 let is_catching_up = !state.catching_up.is_empty();
                 exchange.may_catch_up.store(is_catching_up, Ordering::Relaxed);
-                exchange.measure_buffers(state);
+                exchange.tick_budget(state);
                 state.backlog.expire(now, &state.settings);
                 if exchange.store.get().is_some() {
                     state.watches.tick(state.backlog.head(), now);

@@ -1,169 +1,77 @@
-//! The one budget of memory for all that a node holds for its clients.
-//!
-//! *Output* is what is rendered for a connection, and not yet written. It can only be freed by closing that connection, so it may
-//! take half of the budget. The same goes for a [`Holding`], and a quarter. The *buffers* of subscriptions get the rest, and lose
-//! messages with a gap.
+//! The budget of memory for all that a node holds for its clients. The README of `delivery` has the rules.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicIsize, AtomicU64};
 
 use bellwether_message::Instance;
-use tokio::sync::Notify;
 
 use crate::counters::Total;
+use crate::memory_pool::{MemoryPool, UNLIMITED};
 
-/// An instance whose buffers hold less than this part of the budget claims no equal share of it.
-const CLAIMS_FROM: usize = 32;
+/// An instance whose buffers hold less than this part of the budget is within any share, and claims none.
+const CLAIMS_FROM: usize = 64;
 
 /// The budget of a node, and what is used of it.
 #[doc(hidden)]
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ClientMemory {
-    limit: AtomicUsize,
-    /// By instance, as last measured.
-    buffers: [AtomicUsize; Instance::COUNT],
-    output: AtomicUsize,
-    /// By [`Held`].
-    held: [AtomicUsize; 2],
-    /// Set when the output reaches its half, until it is below three eighths.
-    is_full: AtomicBool,
-    has_room: Notify,
+    /// What is on its way to clients: read for them, rendered, or unsent in the kernel. Half of the budget.
+    pub output: Arc<MemoryPool>,
+    /// Large messages that clients have begun to send. A quarter of the budget, since publishers must not wait for subscribers.
+    pub input: Arc<MemoryPool>,
+    /// The messages of work groups. As large as the budget, and no part of it: a group without workers must not make a
+    /// subscriber lose.
+    pub jobs: Arc<MemoryPool>,
+    /// The buffers of subscriptions, by instance. They get what output and input leave.
+    pub(crate) unread: [Arc<MemoryPool>; Instance::COUNT],
+    /// Counts deliveries while buffers hold much. It says how long a subscription has left messages unread.
+    pub(crate) clock: AtomicU64,
+    /// The number of [tasks](crate::ClientTask) that have messages to take, and wait for a thread.
+    pub(crate) unserved: AtomicIsize,
     /// Messages that subscriptions have lost to the budget.
     pub lost: Total,
-    /// Connections that were closed because they did not read their output while memory was short.
+    /// Connections and replays that were ended because they stalled while memory was short.
     pub closed: Total,
     /// Connections and requests that were refused for lack of memory or files, or by `limits.connections`.
     pub refused: Total,
 }
 
-impl Default for ClientMemory {
-    fn default() -> Self {
-        let (buffers, output, held, is_full, has_room, lost, closed, refused) = Default::default();
-        Self {
-            limit: AtomicUsize::new(usize::MAX),
-            buffers,
-            output,
-            held,
-            is_full,
-            has_room,
-            lost,
-            closed,
-            refused,
-        }
-    }
-}
-
 impl ClientMemory {
     /// Sets the budget in bytes. Without this call, there is none.
     pub fn set_limit(&self, bytes: usize) {
-        self.limit.store(bytes, Relaxed);
-        self.remove_output(0);
+        let bytes = bytes.min(UNLIMITED);
+        self.output.set_size(bytes / 2);
+        self.input.set_size(bytes / 4);
+        self.jobs.set_size(bytes);
+        self.unread.iter().for_each(|pool| pool.set_size(bytes));
     }
 
     /// The budget in bytes.
     pub fn limit(&self) -> usize {
-        self.limit.load(Relaxed)
+        self.jobs.size()
     }
 
-    /// Counts rendered bytes. They exist already, so this cannot fail: [wait for room](Self::room) before rendering.
-    pub fn add_output(&self, bytes: usize) {
-        if self.output.fetch_add(bytes, SeqCst) + bytes >= self.limit() / 2 {
-            self.is_full.store(true, SeqCst);
-        }
+    pub(crate) fn now(&self) -> u64 {
+        self.clock.load(Relaxed)
     }
 
-    /// Counts rendered bytes as written or dropped.
-    pub fn remove_output(&self, bytes: usize) {
-        self.output.fetch_sub(bytes, SeqCst);
-        if self.is_full() && !self.has_much_output() && self.is_full.swap(false, SeqCst) {
-            self.has_room.notify_waiters();
-        }
-    }
-
-    /// Whether connections that stall have to make room. That begins before anybody has to wait.
-    pub fn is_short(&self) -> bool {
-        self.has_much_output() || self.held.iter().any(|bytes| bytes.load(Relaxed) > self.limit() / 8)
-    }
-
-    fn has_much_output(&self) -> bool {
-        self.output.load(SeqCst) > self.limit() / 8 * 3
-    }
-
-    /// Whether nothing more may be rendered.
-    pub fn is_full(&self) -> bool {
-        self.is_full.load(SeqCst)
-    }
-
-    /// Waits until something may be rendered. Cancel safe.
-    pub async fn room(&self) {
-        loop {
-            let notified = self.has_room.notified();
-            if !self.is_full() {
-                return;
-            }
-            notified.await;
-        }
+    /// Whether the buffers of an instance hold enough to claim a share.
+    pub(crate) fn holds_much(&self, instance: Instance) -> bool {
+        self.unread[instance.index()].used() > self.limit() / CLAIMS_FROM
     }
 
     /// Bytes that the buffers of an instance may hold: what all else leaves, but at least an equal share among the instances that
-    /// need much. So only an instance above its share loses messages.
+    /// hold much. So only an instance above its share loses messages. Together they keep a quarter of the budget.
     pub(crate) fn allowance(&self, instance: Instance) -> usize {
         let limit = self.limit();
-        let held: usize = self.held.iter().map(|bytes| bytes.load(Relaxed)).sum();
-        let all = limit - self.output.load(Relaxed).min(limit / 2) - held.min(limit / 4);
-        let others = Instance::ALL.into_iter().filter(|other| *other != instance);
-        let held = others.map(|other| self.buffers[other.index()].load(Relaxed));
-        let claims = 1 + held.clone().filter(|bytes| *bytes > limit / CLAIMS_FROM).count();
+        let all = limit.saturating_sub(self.output.used() + self.input.used());
+        let (all, others) = (
+            all.max(limit / 4),
+            Instance::ALL.into_iter().filter(|it| *it != instance),
+        );
+        let claims = 1 + others.clone().filter(|other| self.holds_much(*other)).count();
+        let held = others.map(|other| self.unread[other.index()].used());
         all.saturating_sub(held.sum()).max(all / claims)
-    }
-
-    /// Notes what the buffers of an instance hold.
-    pub(crate) fn set_buffers(&self, instance: Instance, bytes: usize) {
-        self.buffers[instance.index()].store(bytes, Relaxed);
-    }
-}
-
-/// What a connection holds beside its output.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy)]
-pub enum Held {
-    /// The beginning of a large message of the client.
-    Input,
-    /// Messages that a replay or a consumer has read ahead.
-    ReadAhead,
-}
-
-/// Bytes that count towards the budget until this is dropped.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct Holding {
-    memory: Arc<ClientMemory>,
-    kind: Held,
-    bytes: usize,
-}
-
-impl Holding {
-    /// Holds nothing yet.
-    pub fn new(memory: Arc<ClientMemory>, kind: Held) -> Self {
-        Self { memory, kind, bytes: 0 }
-    }
-
-    /// Says how many bytes are held now. One client alone never makes memory [short](ClientMemory::is_short).
-    pub fn set(&mut self, bytes: usize) {
-        let bytes = bytes.min(self.memory.limit() / 8);
-        let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
-        self.memory.held[self.kind as usize].fetch_add(change, Relaxed);
-    }
-
-    /// Whether all of this kind have used up their part.
-    pub fn is_full(&self) -> bool {
-        self.memory.held[self.kind as usize].load(Relaxed) > self.memory.limit() / 4
-    }
-}
-
-impl Drop for Holding {
-    fn drop(&mut self) {
-        self.set(0);
     }
 }

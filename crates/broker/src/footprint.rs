@@ -11,8 +11,8 @@ const SURPLUS_BYTES: usize = 1024 * 1024;
 /// the buffer's own.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
-    /// Address and size of the piece of memory that holds the newest message.
-    newest: (usize, usize),
+    /// Address of the piece of memory that holds the newest message.
+    newest: usize,
     /// Bytes of the pieces that hold the last `unmoved` items, less the cost of those items. Never below zero: a credit
     /// from densely packed items would no longer hold once they have left the buffer.
     surplus: usize,
@@ -24,8 +24,8 @@ pub(crate) struct Footprint {
 impl Footprint {
     /// Records items added to the end of the buffer, all in this piece of memory, with their total cost in bytes.
     pub(crate) fn add(&mut self, items: usize, cost: usize, piece: Piece) {
-        if piece.begin != self.newest.0 {
-            self.newest = (piece.begin, piece.bytes);
+        if piece.begin != self.newest {
+            self.newest = piece.begin;
             self.surplus += piece.bytes;
         }
         self.add_cost(items, cost);
@@ -40,34 +40,26 @@ impl Footprint {
         }
     }
 
-    pub(crate) fn newest(&self) -> (usize, usize) {
-        self.newest
-    }
-
-    pub(crate) fn surplus(&self) -> usize {
-        self.surplus
-    }
-
     /// Whether the surplus exceeds [`SURPLUS_BYTES`].
     pub(crate) fn is_excessive(&self) -> bool {
         self.surplus > SURPLUS_BYTES
     }
 
     /// Copies the items added since the surplus was last zero, as far as they are still queued, to memory of the
-    /// buffer's own. `buffer` has `None` for an item that is no message. Returns their cost.
+    /// buffer's own. `buffer` has `None` for an item that is no message. Returns their number.
     pub(crate) fn shrink<'a>(&mut self, buffer: impl ExactSizeIterator<Item = Option<&'a mut Envelope>>) -> usize {
-        let (skip, mut cost) = (buffer.len().saturating_sub(self.unmoved), 0);
+        let moved = self.unmoved.min(buffer.len());
+        let skip = buffer.len() - moved;
         for envelope in buffer.skip(skip).flatten() {
             *envelope = envelope.moved_to(&mut self.own);
-            cost += envelope.cost();
         }
         self.clear();
-        cost
+        moved
     }
 
     /// Resets the surplus: the buffer is empty, or none of its items has to be copied.
     pub(crate) fn clear(&mut self) {
-        (self.newest, self.surplus, self.unmoved) = ((0, 0), 0, 0);
+        (self.newest, self.surplus, self.unmoved) = (0, 0, 0);
     }
 }
 
@@ -94,7 +86,7 @@ mod tests {
         while !footprint.is_excessive() {
             let one = hundred_messages().envelopes().next_back().unwrap();
             // Freed memory may be allocated again at the same address, so make each piece count as a new one.
-            footprint.newest = (0, 0);
+            footprint.newest = 0;
             alive += one.piece().bytes;
             footprint.add(1, one.cost(), one.piece());
         }

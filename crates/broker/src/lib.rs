@@ -27,6 +27,7 @@ mod delivery;
 mod feed_store;
 mod footprint;
 mod latency;
+mod memory_pool;
 mod observer;
 mod published_keys;
 mod routes;
@@ -44,7 +45,7 @@ pub use self::broker::{
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 #[doc(hidden)]
-pub use self::client_memory::{ClientMemory, Held, Holding};
+pub use self::client_memory::ClientMemory;
 pub use self::client_task::ClientTask;
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
@@ -52,6 +53,7 @@ pub use self::feed_store::{FeedStore, Sieve, StoreFigures, Stored, StoredFeed};
 pub use self::gates::{Scope, SourceSlot};
 pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS, QueueSize};
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};
+pub use self::memory_pool::{HeldOnce, MemoryPool, Reservation};
 pub use self::observer::{PublishObserver, PublishSpan};
 pub use self::published_keys::KEY_WINDOW;
 pub use self::queue_group::{Dropped, Presence};

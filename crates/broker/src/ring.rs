@@ -17,6 +17,7 @@ use std::time::Duration;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope};
 
+use self::budget::Counted;
 pub(crate) use self::capacity::usable_capacity;
 pub(crate) use self::cursor::CursorId;
 use self::cursor::{Cursor, Rearmost};
@@ -38,10 +39,8 @@ pub(crate) struct Ring {
     /// Position of the first item; positions never repeat.
     start: u64,
     bytes: usize,
-    /// For the budget for clients: the cost of uncounted items that share no known piece of memory with the newest, and the
-    /// [memory of the ring](Self::own_memory) that was counted.
-    added: usize,
-    counted: usize,
+    /// Set once a client has read the ring.
+    counted: Option<Box<Counted>>,
     max_messages: usize,
     max_bytes: usize,
     overflow: Overflow,
@@ -109,8 +108,7 @@ impl Ring {
             items: VecDeque::new(),
             start: 0,
             bytes: 0,
-            added: 0,
-            counted: 0,
+            counted: None,
             max_messages: settings.queue_messages,
             max_bytes: settings.queue_bytes,
             overflow: settings.overflow,
@@ -134,12 +132,6 @@ impl Ring {
         }
         self.append(item);
         self.enforce_bounds(wake)
-    }
-
-    /// Like [`push`](Self::push), for one of many items that are added before the budget for clients is checked.
-    pub(crate) fn push_of_many(&mut self, item: Delivery, wake: &mut Vec<Waker>) -> u64 {
-        self.added += item.cost();
-        self.push(item, wake)
     }
 
     fn append(&mut self, item: Delivery) {
@@ -194,7 +186,7 @@ impl Ring {
         {
             lost += self.drop_oldest();
         }
-        if self.footprint.is_excessive() && !self.has_client() {
+        if self.footprint.is_excessive() && !self.is_counted() {
             self.footprint.shrink(self.items.iter_mut().map(Item::message));
         }
         self.wake_all(wake);
@@ -224,9 +216,21 @@ impl Ring {
     }
 
     /// Appends gaps for the items that the cursor missed, then its next items, to `out`. With nothing to read, `waker`
-    /// is stored.
+    /// is stored. A client gets one item: what has left the ring does not count, and it may stall before the next.
     pub(crate) fn read(&mut self, id: CursorId, out: &mut VecDeque<Delivery>, waker: Option<&Waker>) -> Read {
-        let end = self.end();
+        let is_of_client = self.cursor_mut(id).is_some_and(|cursor| cursor.is_of_client());
+        self.read_bytes(id, if is_of_client { 1 } else { READ_BYTES }, out, waker)
+    }
+
+    /// Like [`read`](Self::read), up to the item that reaches this size.
+    pub(crate) fn read_bytes(
+        &mut self,
+        id: CursorId,
+        max_bytes: usize,
+        out: &mut VecDeque<Delivery>,
+        waker: Option<&Waker>,
+    ) -> Read {
+        let (end, now) = (self.end(), self.now());
         let Some(cursor) = self.cursors.get_mut(id.0).and_then(Option::as_mut) else {
             return Read::Closed;
         };
@@ -252,6 +256,7 @@ impl Ring {
                 (false, None) => Read::Pending,
             };
         }
+        cursor.on_messages(now);
         let position = if let Some(lag) = cursor.lag.take() {
             if self.overflow == Overflow::Disconnect {
                 cursor.has_ended = true;
@@ -266,7 +271,7 @@ impl Ring {
             self.leave_position(before);
             before
         };
-        let (position, messages) = self.take_items(position, out);
+        let (position, messages) = self.take_items(position, max_bytes, out);
         if let Some(cursor) = self.cursor_mut(id) {
             cursor.position = position;
         }
@@ -289,25 +294,31 @@ impl Ring {
         self.start + self.items.len() as u64
     }
 
+    /// The time by the clock of the budget.
+    fn now(&self) -> u64 {
+        self.counted.as_ref().map_or(0, |counted| counted.memory.now())
+    }
+
     fn wake_all(&mut self, wake: &mut Vec<Waker>) {
         if self.asleep > 0 {
-            wake.extend(
-                self.cursors
-                    .iter_mut()
-                    .flatten()
-                    .filter_map(|cursor| cursor.waker.take()),
-            );
+            let now = self.now();
+            for cursor in self.cursors.iter_mut().flatten() {
+                if let Some(waker) = cursor.waker.take() {
+                    cursor.on_messages(now);
+                    wake.push(waker);
+                }
+            }
             self.asleep = 0;
         }
     }
 
     /// Appends the next items of a cursor at this position to `out`. Returns its new position, and how many of them are
     /// messages.
-    fn take_items(&mut self, position: u64, out: &mut VecDeque<Delivery>) -> (u64, u64) {
+    fn take_items(&mut self, position: u64, max_bytes: usize, out: &mut VecDeque<Delivery>) -> (u64, u64) {
         let begin = self.index_of(position);
         let (mut taken, mut bytes, mut messages) = (0, 0, 0);
         for item in self.items.range(begin..).take(READ_MESSAGES) {
-            if bytes >= READ_BYTES {
+            if bytes >= max_bytes {
                 break;
             }
             bytes += item.cost();
@@ -332,6 +343,7 @@ impl Ring {
         if self.items.is_empty() {
             self.footprint.clear();
         }
+        self.count_dropped();
     }
 
     fn drop_read_items(&mut self) {

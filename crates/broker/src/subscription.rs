@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use bellwether_message::{Instance, Pattern, Source, SubscriptionScope};
 use futures_core::Stream;
@@ -98,10 +98,21 @@ impl Subscription {
         }
     }
 
-    /// Appends `first`, which was returned last, and the deliveries that were read from the buffer together with it.
-    pub fn append_ready(&mut self, first: Delivery, out: &mut VecDeque<Delivery>) {
-        self.ready.push_front(first);
-        out.append(&mut self.ready);
+    /// Appends the next deliveries to `out`, up to the one that reaches `max_bytes`. False after the last one.
+    #[doc(hidden)]
+    pub fn poll_many(&mut self, context: &Context<'_>, max_bytes: usize, out: &mut VecDeque<Delivery>) -> Poll<bool> {
+        if self.ready.is_empty() {
+            let waker = Some(context.waker());
+            let read = (self.group.lock().ring).read_bytes(self.cursor, max_bytes, &mut self.ready, waker);
+            ready!(self.on_read(read));
+        }
+        let has_some = !self.ready.is_empty();
+        // Its memory goes with the deliveries, so that an idle subscription keeps none.
+        match out.is_empty() {
+            true => *out = std::mem::take(&mut self.ready),
+            false => out.append(&mut self.ready),
+        }
+        Poll::Ready(has_some)
     }
 
     /// Number of deliveries that are ready.
@@ -196,6 +207,11 @@ impl Subscription {
     #[inline(never)]
     fn read(&mut self, waker: Option<&Waker>) -> Poll<Option<Delivery>> {
         let read = self.group.lock().ring.read(self.cursor, &mut self.ready, waker);
+        self.on_read(read).map(|()| self.ready.pop_front())
+    }
+
+    /// Counts what was read into `ready`. Ready without any deliveries after the last one.
+    fn on_read(&self, read: Read) -> Poll<()> {
         match read {
             Read::Some { messages } => {
                 let first = self.ready.iter().find_map(|delivery| match delivery {
@@ -206,10 +222,10 @@ impl Subscription {
                 if let Some(Delivery::Gap(gap)) = self.ready.front() {
                     self.on_gap(gap.cause, messages);
                 }
-                Poll::Ready(self.ready.pop_front())
+                Poll::Ready(())
             }
             Read::Pending => Poll::Pending,
-            Read::Closed => Poll::Ready(None),
+            Read::Closed => Poll::Ready(()),
         }
     }
 

@@ -7,17 +7,19 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bellwether_text::shortened;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::place::{Charge, Room};
+use crate::output::Inserted;
+use crate::place::Place;
 use crate::turn::Turn;
 use crate::web_socket::{Message, ReadError};
 
-/// While the client has not read frames of this size, no further event is handled. One event may exceed the limit.
+/// Frames of this size are written before a further event is handled. One event may exceed the limit.
 const UNREAD_BYTES: usize = 64 * 1024;
 /// What a frame counts for beside its payload.
 const HEAD_BYTES: usize = 2;
@@ -35,8 +37,8 @@ pub trait Carrier {
     /// The next message of the client. Not to be called after an error.
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>>;
 
-    /// Adds a message to the output. Returns how many of its bytes are [shared](crate::share).
-    fn push(&mut self, message: Message) -> usize;
+    /// Adds a message to the output. A large payload may belong into it.
+    fn push(&mut self, message: Message, inserted: Inserted);
 
     /// Ready when the client has taken all output. Sets `has_written` if it has taken some.
     fn poll_flush(&mut self, context: &mut Context<'_>, has_written: &mut bool) -> Poll<io::Result<()>>;
@@ -49,12 +51,9 @@ pub struct ClientSocket<C> {
     pub turn: Turn,
     /// Size of the frames since the client had last read everything.
     unread_bytes: usize,
-    /// The part of these that is [shared](crate::share).
-    shared_bytes: usize,
-    charge: Charge,
-    room: Room,
-    /// Whether the node had room for more output at the last [look](Self::look_for_room).
-    has_room: bool,
+    /// Whether the client has not taken all of these when they were offered.
+    is_blocked: bool,
+    place: Arc<Place>,
     /// Wakes the task when the client has been [silent](Self::silence) for long.
     silence_timer: Pin<Box<Sleep>>,
     write_timeout: Duration,
@@ -73,10 +72,8 @@ impl<C: Carrier> ClientSocket<C> {
             carrier,
             turn: Turn::new(TURN_MESSAGES),
             unread_bytes: 0,
-            shared_bytes: 0,
-            charge: Charge::new(0),
-            room: Room::current(),
-            has_room: true,
+            is_blocked: false,
+            place: Place::current(),
             silence_timer: Box::pin(sleep(Duration::ZERO)),
             write_timeout,
             deadline: None,
@@ -86,15 +83,10 @@ impl<C: Carrier> ClientSocket<C> {
         }
     }
 
-    /// Call this before events are handled. If the node has no room for more output, the task is woken when it has.
-    pub fn look_for_room(&mut self, context: &mut Context<'_>) {
-        self.has_room = self.room.poll(context).is_ready();
-    }
-
-    /// Whether another event can be handled: the client's turn is not over, it has not left too much unread, the node has room,
-    /// and the socket is not closing.
+    /// Whether another event can be handled: the client's turn is not over, it takes its output, not much of that waits, and the
+    /// socket is not closing.
     pub fn has_capacity(&self) -> bool {
-        self.has_room && self.may_answer(UNREAD_BYTES)
+        !self.is_blocked && self.may_answer(self.place.batch_bytes(UNREAD_BYTES))
     }
 
     /// Whether a request can be answered: like [`has_capacity`](Self::has_capacity), but up to `max_unread` bytes may
@@ -118,9 +110,6 @@ impl<C: Carrier> ClientSocket<C> {
     /// How long the client has sent nothing, not even an answer to a ping. The task is woken when that reaches one of the
     /// `limits`, which rise.
     pub fn silence(&mut self, limits: &[Duration], context: &mut Context<'_>) -> Duration {
-        if !self.has_room {
-            self.forgive_silence();
-        }
         while let Some(first) = limits.first()
             && self.silence_timer.as_mut().poll(context).is_ready()
         {
@@ -160,11 +149,16 @@ impl<C: Carrier> ClientSocket<C> {
 
     /// Appends a frame, if there is one. It is dropped if the socket is closing.
     pub fn push(&mut self, frame: impl Into<Option<Message>>) {
-        if let Some(frame) = frame.into()
-            && !self.is_closing
-        {
-            self.unread_bytes += HEAD_BYTES + size(&frame);
-            self.shared_bytes += self.carrier.push(frame);
+        if let Some(frame) = frame.into() {
+            self.push_with(frame, None);
+        }
+    }
+
+    /// Appends a frame into which a large payload may belong.
+    pub fn push_with(&mut self, frame: Message, inserted: Inserted) {
+        if !self.is_closing {
+            self.unread_bytes += HEAD_BYTES + size(&frame) + inserted.as_ref().map_or(0, |(_, large)| large.len());
+            self.carrier.push(frame, inserted);
         }
     }
 
@@ -194,9 +188,9 @@ impl<C: Carrier> ClientSocket<C> {
                 tracing::debug!(%err, "a client's WebSocket ended early");
                 return Poll::Ready(ControlFlow::Break(()));
             }
-            (has_written, self.unread_bytes, self.shared_bytes) = (true, 0, 0);
+            (has_written, self.unread_bytes) = (true, 0);
         }
-        self.charge.set(self.unread_bytes - self.shared_bytes);
+        self.is_blocked = self.unread_bytes > 0;
         if has_written {
             self.renew_time_to_read();
         }
@@ -217,8 +211,8 @@ impl<C: Carrier> ClientSocket<C> {
             // Wakes the task if the turn is over.
             let _ = self.turn.poll_next(context);
         }
-        if self.unread_bytes >= UNREAD_BYTES {
-            // Nothing is read from the client, either.
+        if self.is_blocked {
+            // It gets no ping, and may not be read either.
             self.forgive_silence();
         }
         let timeout = self.write_timeout + Duration::from_secs((self.unread_bytes / BYTES_PER_SECOND) as u64);
@@ -226,6 +220,7 @@ impl<C: Carrier> ClientSocket<C> {
         ready!(deadline.as_mut().poll(context));
         if !self.is_closing {
             tracing::info!("closing a client's WebSocket: the client reads nothing");
+            self.place.give_up();
         }
         Poll::Ready(ControlFlow::Break(()))
     }
@@ -257,9 +252,7 @@ mod tests {
             Poll::Ready(Ok(Message::Ping(Vec::new())))
         }
 
-        fn push(&mut self, _: Message) -> usize {
-            0
-        }
+        fn push(&mut self, _: Message, _: Inserted) {}
 
         fn poll_flush(&mut self, _: &mut Context<'_>, _: &mut bool) -> Poll<io::Result<()>> {
             Poll::Pending

@@ -71,7 +71,7 @@ impl Connections {
     }
 
     /// Lets clients that talk a lot [move](crate::serve_on_threads) to the thread of the node. Only for a protocol that
-    /// uses a [`MovingStream`](crate::MovingStream) and spawns no busy tasks: these would stay there.
+    /// spawns no busy tasks: these would stay there.
     #[must_use]
     pub fn may_join_node(mut self) -> Self {
         self.may_join_node = true;

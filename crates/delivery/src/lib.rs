@@ -3,7 +3,8 @@
 //! - **Connections.** [`Connections`] accepts clients on [`sockets`], within limits. [`Transport`] is the way in which a client is
 //!   connected. Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
 //!   lost its access. [`serve_on_threads`] moves clients to the thread that suits them. A connection that leaves
-//!   HTTP continues in a [`Handover`], as a [`ClientSocket`] over a [`WebSocket`].
+//!   HTTP continues in a [`Handover`], as a [`ClientSocket`] over a [`WebSocket`]. Its [`Output`] goes to a
+//!   [`ClientStream`], and its [`Place`] keeps both within the budget for clients.
 //! - **Publishing.** [`Publication`] checks a message and publishes it. [`PublishOptions`] are the conditions that its
 //!   publisher asks for, such as confirmations by peers. [`PendingPublishes`] has the unfinished publications of one
 //!   client. [`append()`] adds messages to a stream.
@@ -16,11 +17,13 @@
 //! - **Errors.** Every failure becomes a [`Refusal`], whose [`Reason`] is the same for all protocols.
 
 mod client_socket;
+mod client_stream;
 mod connections;
 mod handover;
 mod log_throttle;
+mod output;
+mod place;
 mod session_watch;
-mod shared_output;
 pub mod sockets;
 mod threads;
 mod transport;
@@ -33,7 +36,6 @@ mod assurance;
 mod changes;
 mod own_messages;
 mod pending_publishes;
-mod place;
 mod publication;
 mod publish_options;
 mod publish_receipt;
@@ -60,6 +62,7 @@ pub use self::beginning::{Beginning, BeginningError};
 pub use self::changes::Changes;
 pub use self::client_presence::{PresenceRequest, watch_room};
 pub use self::client_socket::{Carrier, ClientSocket};
+pub use self::client_stream::ClientStream;
 pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
 };
@@ -73,9 +76,10 @@ pub use self::handover::{Handover, Upgrade, UpgradedSession};
 pub use self::job_json::JobJson;
 pub use self::log_throttle::LogThrottle;
 pub use self::notice::notice;
+pub use self::output::{Inserted, Output, counted, write_cloud_event, write_message, write_payload};
 pub use self::own_messages::OwnMessages;
 pub use self::pending_publishes::{Outcome, PendingPublishes};
-pub use self::place::{Charge, Room, UnfinishedInput, read_ahead};
+pub use self::place::{PAGE_BYTES, Place, UnfinishedInput};
 pub use self::publication::{
     Publication, check_destination, check_json_depth, check_not_of_process, check_resolution, max_payload_bytes,
     without_byte_order_mark,
@@ -86,8 +90,7 @@ pub use self::ready_set::ReadySet;
 pub use self::redefining::{Selecting, may_define};
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::{SessionWatch, announce_changes};
-pub use self::shared_output::{SHARED_FROM_BYTES, share};
-pub use self::threads::{MovingStream, serve_on_threads};
+pub use self::threads::serve_on_threads;
 pub use self::transport::Transport;
 pub use self::turn::Turn;
 pub use self::users::refuse_user;

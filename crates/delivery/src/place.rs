@@ -1,194 +1,192 @@
-//! The place of a connection at its node: its output counts towards the [budget for clients](ClientMemory).
-//!
-//! Protocols [charge](Charge) what they have rendered, and render more only while there is [room](Room). While memory is short, a
-//! connection is closed if its client does not read, or does not finish a large message.
+//! The place of a connection at its node: what it may take of the [budget for clients](ClientMemory), and when it must make room.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bellwether::{ClientMemory, ClientTask, Held, Holding};
-use tokio::time::{Sleep, sleep};
+use bellwether::{ClientMemory, ClientTask, MemoryPool, Reservation};
+use tokio::time::sleep;
 
-/// While memory is short, a client has this long to read its output, or to finish its input. Requests wait longer for room.
-const READ_WITHIN: Duration = Duration::from_secs(2);
-/// One charge counts for at most this part of the budget, so that a single large answer holds nobody up.
-const CHARGE_PARTS: usize = 4;
+/// While the pool is not ample, a connection writes as soon as it has rendered this much. It is admitted with that cost.
+pub(crate) const NARROW_BYTES: usize = 4 * 1024;
+/// Half of the time for which a client may stall while others wait for memory.
+const STALL_STEP: Duration = Duration::from_secs(1);
 /// Unfinished input up to this size does not count. A connection has room for one read anyway.
 const FREE_INPUT_BYTES: usize = 16 * 1024;
+/// A page of a stream ends with the message that reaches this size.
+pub const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 tokio::task_local! {
     static PLACE: Arc<Place>;
 }
 
 /// What the parts that serve one connection share.
-#[derive(Debug)]
-pub(crate) struct Place {
-    pub(crate) memory: Arc<ClientMemory>,
-    /// Bytes of output and unfinished input that were ever charged, and that were released again.
-    charged: AtomicU64,
-    released: AtomicU64,
+#[derive(Debug, Default)]
+pub struct Place {
+    memory: Arc<ClientMemory>,
+    /// Whether the client takes no more output, and whether it has taken some since the last poll.
+    is_blocked: AtomicBool,
+    has_read: AtomicBool,
+    is_given_up: AtomicBool,
 }
 
 impl Place {
-    /// The place of the connection that the present task serves. `None` in other tasks.
-    pub(crate) fn current() -> Option<Arc<Self>> {
-        PLACE.try_with(Arc::clone).ok()
+    /// The place of the connection that the present task serves. Other tasks get one without limits.
+    pub fn current() -> Arc<Self> {
+        static ELSEWHERE: LazyLock<Arc<Place>> = LazyLock::new(Arc::default);
+        PLACE.try_with(Arc::clone).unwrap_or_else(|_| ELSEWHERE.clone())
     }
 
     /// Serves a connection until it ends, or has to make room.
     pub(crate) async fn serve(memory: Arc<ClientMemory>, serving: Pin<Box<impl Future<Output = ()>>>) {
-        let (charged, released) = Default::default();
         let this = Arc::new(Self {
-            memory,
-            charged,
-            released,
+            memory: memory.clone(),
+            ..Self::default()
         });
-        let (mut serving, mut awaited) = (pin!(PLACE.scope(this.clone(), serving)), None);
-        let serving = poll_fn(|context| match serving.as_mut().poll(context) {
-            Poll::Pending => this.poll_stalled(&mut awaited, context),
-            ended => ended,
-        });
-        ClientTask::run(serving, || this.released.load(Relaxed) < this.charged.load(Relaxed)).await;
-    }
-
-    fn on_changed(&self, before: usize, bytes: usize) {
-        let total = if bytes > before { &self.charged } else { &self.released };
-        total.fetch_add(bytes.abs_diff(before) as u64, Relaxed);
-    }
-
-    /// What one charge of this size counts for.
-    pub(crate) fn counted(&self, bytes: usize) -> usize {
-        bytes.min(self.memory.limit() / CHARGE_PARTS)
-    }
-
-    /// Ready if memory is short, and the client has not read in time. `awaited` is the output that it has to read, and the timer.
-    fn poll_stalled(&self, awaited: &mut Option<(u64, Pin<Box<Sleep>>)>, context: &mut Context<'_>) -> Poll<()> {
-        loop {
-            let (charged, released) = (self.charged.load(Relaxed), self.released.load(Relaxed));
-            if awaited.is_none() && released >= charged {
-                return Poll::Pending;
-            }
-            let (up_to, timer) = awaited.get_or_insert_with(|| (charged, Box::pin(sleep(READ_WITHIN))));
-            ready!(timer.as_mut().poll(context));
-            if released < *up_to && self.memory.is_short() {
-                self.memory.closed.add(1);
-                tracing::debug!("closing a connection that stalls, to make room for other clients");
+        let (mut serving, mut stall) = (pin!(PLACE.scope(this.clone(), serving)), Stall::default());
+        let serving = poll_fn(|context| {
+            if serving.as_mut().poll(context).is_ready() {
                 return Poll::Ready(());
             }
-            *awaited = None;
+            let is_blocked = this.is_blocked.load(Relaxed);
+            if this.has_read.swap(false, Relaxed) || !is_blocked {
+                stall.end();
+            }
+            if !is_blocked {
+                return Poll::Pending;
+            }
+            ready!(stall.poll(&this.memory, this.pool(), context));
+            this.give_up();
+            Poll::Ready(())
+        });
+        ClientTask::run(memory, serving).await;
+    }
+
+    /// The pool for all that is on its way to clients.
+    pub fn pool(&self) -> &Arc<MemoryPool> {
+        &self.memory.output
+    }
+
+    /// The size at which output is written before more is rendered: `wide`, as long as the pool is ample.
+    pub fn batch_bytes(&self, wide: usize) -> usize {
+        match self.pool().is_ample() {
+            true => wide,
+            false => wide.min(NARROW_BYTES),
         }
     }
-}
 
-/// Output that counts until this is dropped. Outside the task of a connection, it counts nothing.
-#[derive(Debug)]
-pub struct Charge {
-    place: Option<Arc<Place>>,
-    bytes: usize,
-}
-
-impl Charge {
-    /// Counts bytes for the connection of the present task.
-    pub fn new(bytes: usize) -> Self {
-        let place = Place::current();
-        let mut this = Self { place, bytes: 0 };
-        this.set(bytes);
-        this
+    /// Notes whether the client has taken what it was offered.
+    pub fn on_offered(&self, is_taken: bool) {
+        self.is_blocked.store(!is_taken, Relaxed);
+        if is_taken {
+            self.has_read.store(true, Relaxed);
+        }
     }
 
-    /// Says how many bytes wait now. What is less than before counts as read.
-    pub fn set(&mut self, bytes: usize) {
-        let Some(place) = self.place.as_ref().filter(|_| bytes != self.bytes) else {
+    /// The client does not read. If it still does not when its connection ends, the kernel drops the rest of its output.
+    pub fn give_up(&self) {
+        self.is_given_up.store(true, Relaxed);
+    }
+
+    pub(crate) fn must_reset(&self) -> bool {
+        self.is_given_up.load(Relaxed) && self.is_blocked.load(Relaxed)
+    }
+}
+
+/// The time during which a client keeps the node waiting: its socket is full, it gives no credit, or it does not finish a message.
+#[derive(Default)]
+pub(crate) struct Stall(Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
+
+impl Stall {
+    /// Begins the stall, or goes on with it. Ready when the client must make room in `pool`: at once if that is overdrawn, and
+    /// otherwise after two seconds, if a reservation has waited for one.
+    pub(crate) fn poll(
+        &mut self,
+        memory: &ClientMemory,
+        pool: &Arc<MemoryPool>,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        let stall = self.0.get_or_insert_with(|| {
+            let pool = pool.clone();
+            Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    () = pool.overdrawn() => {}
+                    () = others_wait(&pool) => {}
+                }
+            })
+        });
+        ready!(stall.as_mut().poll(context));
+        self.end();
+        memory.closed.add(1);
+        tracing::debug!("a client that stalls makes room for others");
+        Poll::Ready(())
+    }
+
+    pub(crate) fn end(&mut self) {
+        self.0 = None;
+    }
+}
+
+async fn others_wait(pool: &MemoryPool) {
+    sleep(STALL_STEP).await;
+    loop {
+        let ticket = pool.next_ticket();
+        sleep(STALL_STEP).await;
+        if pool.has_waited_since(ticket) {
             return;
-        };
-        let bytes = place.counted(bytes);
-        let before = std::mem::replace(&mut self.bytes, bytes);
-        place.on_changed(before, bytes);
-        match bytes > before {
-            true => place.memory.add_output(bytes - before),
-            false => place.memory.remove_output(before - bytes),
         }
     }
 }
 
-impl Drop for Charge {
-    fn drop(&mut self) {
-        self.set(0);
-    }
-}
-
-/// Counts messages that were read for the connection of the present task, and are not rendered yet. `None` in other tasks.
-pub fn read_ahead(bytes: usize) -> Option<Holding> {
-    let mut holding = Holding::new(Place::current()?.memory.clone(), Held::ReadAhead);
-    holding.set(bytes);
-    Some(holding)
-}
-
-/// The beginning of a message that a client is sending. Outside the task of a connection, it counts nothing.
-#[derive(Debug)]
+/// The beginning of a message that a client is sending.
 pub struct UnfinishedInput {
-    place: Option<(Arc<Place>, Holding)>,
-    bytes: usize,
+    place: Arc<Place>,
+    state: Input,
+}
+
+enum Input {
+    Small,
+    Waiting(Pin<Box<dyn Future<Output = Reservation> + Send>>),
+    Reserved { _memory: Reservation, stall: Stall },
 }
 
 impl UnfinishedInput {
     /// For the connection of the present task.
     pub fn current() -> Self {
-        let holding = |place: Arc<Place>| (place.clone(), Holding::new(place.memory.clone(), Held::Input));
-        let place = Place::current().map(holding);
-        Self { place, bytes: 0 }
+        let (place, state) = (Place::current(), Input::Small);
+        Self { place, state }
     }
 
-    /// Says how many bytes have arrived of the message. Returns whether more may be read. If not, the task is woken within
-    /// two seconds.
-    pub fn set(&mut self, bytes: usize) -> bool {
-        let bytes = if bytes > FREE_INPUT_BYTES { bytes } else { 0 };
-        let before = std::mem::replace(&mut self.bytes, bytes);
-        let Some((place, holding)) = self.place.as_mut().filter(|_| before + bytes > 0) else {
-            return true;
-        };
-        place.on_changed(before, bytes);
-        holding.set(bytes);
-        bytes == 0 || !holding.is_full()
-    }
-}
-
-/// Tells a connection whether it may render more.
-pub struct Room {
-    place: Option<Arc<Place>>,
-    waiting: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-}
-
-impl Room {
-    /// For the connection of the present task. In other tasks, there is always room.
-    pub fn current() -> Self {
-        Self {
-            place: Place::current(),
-            waiting: None,
+    /// Call it before each read, with the bytes that have arrived of a message of at most `total` bytes. Ready with true if there is
+    /// memory for all of it, and with false if the client must make room.
+    pub fn poll_room(&mut self, arrived: usize, total: usize, context: &mut Context<'_>) -> Poll<bool> {
+        let memory = &self.place.memory;
+        loop {
+            self.state = match &mut self.state {
+                Input::Small if arrived <= FREE_INPUT_BYTES => return Poll::Ready(true),
+                Input::Small => {
+                    let pool = memory.input.clone();
+                    Input::Waiting(Box::pin(async move { pool.reserve(total).await }))
+                }
+                Input::Waiting(waiting) => Input::Reserved {
+                    _memory: ready!(waiting.as_mut().poll(context)),
+                    stall: Stall::default(),
+                },
+                Input::Reserved { stall, .. } => {
+                    return Poll::Ready(stall.poll(memory, &memory.input, context).is_pending());
+                }
+            };
         }
     }
 
-    /// Whether connections that do not read have to make room.
-    pub fn is_short(&self) -> bool {
-        self.place.as_ref().is_some_and(|place| place.memory.is_short())
-    }
-
-    /// Ready while there is room.
-    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        while let Some(place) = self.place.as_ref().filter(|place| place.memory.is_full()) {
-            let waiting = self.waiting.get_or_insert_with(|| {
-                let memory = place.memory.clone();
-                Box::pin(async move { memory.room().await })
-            });
-            ready!(waiting.as_mut().poll(context));
-            self.waiting = None;
-        }
-        Poll::Ready(())
+    /// The message has arrived, or the node does not read on.
+    pub fn end(&mut self) {
+        self.state = Input::Small;
     }
 }
 
@@ -198,34 +196,53 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn connections_that_do_not_read_make_room_for_those_that_wait_and_only_as_many_as_needed() {
-        let memory = Arc::new(ClientMemory::default());
+    /// A node whose pool has 800 bytes, and eight connections that hold 100 each, and stall one after the other.
+    async fn with_stalled() -> (Arc<ClientMemory>, JoinSet<usize>) {
+        let (memory, mut connections) = (Arc::new(ClientMemory::default()), JoinSet::new());
         memory.set_limit(1_600);
-        let mut connections = JoinSet::new();
-        for _ in 0..8 {
+        for nth in 0..8 {
             let stall = async {
-                let _unread = Charge::new(100);
+                let place = Place::current();
+                let _unread = place.pool().count(100);
+                place.on_offered(false);
                 std::future::pending().await
             };
-            connections.spawn(Place::serve(memory.clone(), Box::pin(stall)));
+            let serving = Place::serve(memory.clone(), Box::pin(stall));
+            connections.spawn(async move {
+                serving.await;
+                nth
+            });
+            sleep(STALL_STEP / 10).await;
         }
-        sleep(READ_WITHIN / 2).await;
-        assert!(memory.is_full());
+        (memory, connections)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_that_do_not_read_make_room_for_those_that_wait_and_only_as_many_as_needed() {
+        let (memory, _connections) = with_stalled().await;
+        sleep(10 * STALL_STEP).await;
+        assert_eq!(memory.closed.value(), 0, "nobody waits");
         let read = async {
-            let mut room = Room::current();
-            for _ in 0..10 {
-                poll_fn(|context| room.poll(context)).await;
-                let _unread = Charge::new(1);
-                sleep(READ_WITHIN / 2).await;
-            }
+            let place = Place::current();
+            let _read = place.pool().reserve(100).await;
+            let _waiting = tokio::time::timeout(STALL_STEP / 2, place.pool().reserve(100)).await;
+            sleep(10 * STALL_STEP).await;
         };
-        let began = tokio::time::Instant::now();
         Place::serve(memory.clone(), Box::pin(read)).await;
-        assert!(
-            began.elapsed() >= READ_WITHIN * 11 / 2,
-            "it has waited, and was not closed"
-        );
-        assert_eq!(memory.closed.value(), 3);
+        assert_eq!(memory.closed.value(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn at_an_overdraft_the_longest_stalls_end_at_once_and_a_reader_goes_on() {
+        let (memory, mut connections) = with_stalled().await;
+        let read = async {
+            let place = Place::current();
+            let _large = [300, 150].map(|bytes| place.pool().count(bytes));
+            place.on_offered(false);
+            sleep(STALL_STEP / 10).await;
+        };
+        Place::serve(memory.clone(), Box::pin(read)).await;
+        let ended = std::iter::from_fn(|| connections.try_join_next()?.ok());
+        assert_eq!((Vec::from_iter(ended), memory.closed.value()), (vec![0, 1, 2, 3, 4], 5));
     }
 }

@@ -15,9 +15,9 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// since the kernel does not distinguish them.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const GONE_AFTER: Duration = Duration::from_secs(120);
-/// Unsent bytes that the kernel may buffer per connection. Anything beyond waits in the process.
+/// With this many unsent bytes a socket is full, and with half of them it has room again.
 #[cfg(any(target_os = "linux", target_os = "android"))]
-const UNSENT_BYTES: u32 = 128 * 1024;
+const UNSENT_BYTES: u32 = 8 * 1024;
 
 /// Listens for clients, without blocking. Needs no runtime.
 ///
@@ -30,7 +30,7 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// Like [`listen`], and sets further options before it binds the address.
 ///
 /// # Errors
-/// Also those of `adjust`.
+/// The address cannot be bound, or `adjust` has failed.
 pub fn listen_with(address: SocketAddr, adjust: impl FnOnce(&Socket) -> io::Result<()>) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;

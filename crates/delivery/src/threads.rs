@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-pub use self::moving_stream::MovingStream;
+pub(crate) use self::moving_stream::MovingStream;
 use self::placement::{Load, Place, Usage};
 use self::wake_queue::WakeQueue;
 

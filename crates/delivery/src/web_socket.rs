@@ -5,59 +5,46 @@
 
 mod frames;
 
-use std::collections::VecDeque;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes};
-use hyper::rt::{Read, ReadBuf, Write};
 use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, ReadBuf};
 
 use self::frames::FrameReader;
 pub use self::frames::{Message, ReadError, close_code};
 use crate::client_socket::Carrier;
+use crate::output::{Inserted, Output};
 use crate::place::UnfinishedInput;
-use crate::shared_output::share;
 
 /// Bytes that are read at once.
 const READ_BYTES: usize = 16 * 1024;
-/// Payloads up to this size are copied, so that several frames take one write.
-const COPIED_BYTES: usize = 32 * 1024;
 
 /// A connection after its [upgrade](crate::Upgrade).
-#[derive(Debug)]
 pub struct WebSocket {
-    connection: Upgraded,
+    connection: TokioIo<Upgraded>,
     reader: FrameReader,
     unfinished: UnfinishedInput,
-    /// The output: first `parts`, then `tail`.
-    parts: VecDeque<Bytes>,
-    tail: Vec<u8>,
+    output: Output,
 }
 
 impl WebSocket {
     pub(crate) fn new(connection: Upgraded, max_message_bytes: usize) -> Self {
         Self {
-            connection,
+            connection: TokioIo::new(connection),
             reader: FrameReader::new(max_message_bytes),
             unfinished: UnfinishedInput::current(),
-            parts: VecDeque::new(),
-            tail: Vec::new(),
-        }
-    }
-
-    fn end_tail(&mut self) {
-        if !self.tail.is_empty() {
-            self.parts.push_back(std::mem::take(&mut self.tail).into());
+            output: Output::current(),
         }
     }
 
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<Result<(), ReadError>> {
         let mut space = [MaybeUninit::uninit(); READ_BYTES];
         let mut buffer = ReadBuf::uninit(&mut space);
-        let Poll::Ready(read) = Pin::new(&mut self.connection).poll_read(context, buffer.unfilled()) else {
+        let Poll::Ready(read) = Pin::new(&mut self.connection).poll_read(context, &mut buffer) else {
             self.reader.free_spare();
             return Poll::Pending;
         };
@@ -73,40 +60,31 @@ impl WebSocket {
 impl Carrier for WebSocket {
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>> {
         loop {
-            let message = self.reader.next()?;
-            let may_read = self.unfinished.set(self.reader.unfinished());
-            match message {
-                Some(message) => return Poll::Ready(Ok(message)),
-                None if may_read => ready!(self.poll_read(context))?,
-                None => return Poll::Pending,
+            if let Some(message) = self.reader.next()? {
+                // Control frames may come between the parts of a message.
+                if matches!(message, Message::Text(_) | Message::Binary(_)) {
+                    self.unfinished.end();
+                }
+                return Poll::Ready(Ok(message));
             }
+            let (arrived, total) = self.reader.unfinished();
+            if !ready!(self.unfinished.poll_room(arrived, total, context)) {
+                return Poll::Ready(Err(ReadError::Gone));
+            }
+            ready!(self.poll_read(context))?;
         }
     }
 
-    fn push(&mut self, message: Message) -> usize {
-        let payload = frames::write_head(message, &mut self.tail);
-        if payload.len() <= COPIED_BYTES {
-            self.tail.extend_from_slice(&payload);
-            return 0;
-        }
-        self.end_tail();
-        let parts = share(payload.into());
-        let shared = parts[1].len();
-        self.parts.extend(parts.into_iter().filter(|part| !part.is_empty()));
-        shared
+    fn push(&mut self, message: Message, inserted: Inserted) {
+        self.output.add(|out| {
+            let more = inserted.as_ref().map_or(0, |(_, large)| large.len());
+            let (payload, begin) = (frames::write_head(message, more, out), out.len());
+            out.extend_from_slice(&payload);
+            inserted.map(|(at, large)| (begin + at, large))
+        });
     }
 
     fn poll_flush(&mut self, context: &mut Context<'_>, has_written: &mut bool) -> Poll<io::Result<()>> {
-        self.end_tail();
-        let mut connection = Pin::new(&mut self.connection);
-        while let Some(part) = self.parts.front_mut() {
-            match ready!(connection.as_mut().poll_write(context, part))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                written => part.advance(written),
-            }
-            *has_written = true;
-            self.parts.pop_front_if(|part| part.is_empty());
-        }
-        connection.poll_flush(context)
+        self.output.poll_write(&mut self.connection, context, has_written)
     }
 }

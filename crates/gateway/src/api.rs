@@ -11,11 +11,11 @@ use bellwether_access::Access;
 use bellwether_delivery::{Reason, Refusal, max_payload_bytes};
 use bellwether_outside::Endpoints;
 
-use crate::http::{body, client, forwarded, guard};
+use crate::http::{admission, body, client, forwarded, guard};
 use crate::monitoring::dashboard;
 use crate::operating::control::Control;
 use crate::operating::mesh_view::KeptSnapshots;
-use crate::routes;
+use crate::routes::{self, Class};
 
 /// Maximum size of a message in JSON without its payload: 4 KiB of headers, escaped, and a dozen short texts.
 const MAX_FIELDS_BYTES: usize = 64 * 1024;
@@ -42,8 +42,17 @@ impl Api {
         origins: guard::OtherOrigins,
         is_on_loopback: bool,
     ) -> Router {
-        let access = self.access.clone();
-        let mark = move |request| std::future::ready(forwarded::mark(request, &access, is_on_loopback));
+        let (access, node) = (self.access.clone(), self.node.clone());
+        let admit = move |mut request: Request, next| {
+            let class = Class::of(&request);
+            request.extensions_mut().insert(class);
+            admission::admit(
+                node.clone(),
+                class,
+                forwarded::mark(request, &access, is_on_loopback),
+                next,
+            )
+        };
         let by = (self.access.clone(), self.node.clone());
         let guard = move |request, next| guard::guard(hosts.clone(), team_host.clone(), origins.clone(), request, next);
         let authenticate = move |request, next| client::authenticate(by.clone(), request, next);
@@ -56,7 +65,7 @@ impl Api {
             .layer(middleware::from_fn(authenticate))
             .merge(crate::messaging::phoenix::router(self.node.clone(), self.access.clone()).route_layer(count))
             .merge(dashboard::router())
-            .layer(middleware::map_request(mark))
+            .layer(middleware::from_fn(admit))
             .layer(middleware::from_fn(guard))
             .with_state(self)
     }

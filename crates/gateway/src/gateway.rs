@@ -21,7 +21,6 @@ use crate::api::Api;
 use crate::http::connection;
 use crate::http::guard::{OtherOrigins, OwnHosts};
 use crate::http::listener::{AcceptedConnection, BoundListener, Listener, TeamListener, Tls};
-use crate::http::output::Answers;
 use crate::http::request_timer::IdleConnections;
 use crate::http::socket_file::{SocketError, SocketFile};
 use crate::monitoring::circuit_breaker;
@@ -227,10 +226,7 @@ impl Gateway {
                 dropped_log_lines: self.dropped_log_lines,
             };
             circuit_breaker::answer_nodes(&api.node);
-            let router = (
-                TowerToHyperService::new(api.router(self.hosts, team_host, self.origins, is_on_loopback)),
-                Answers::new(node.clone()),
-            );
+            let router = TowerToHyperService::new(api.router(self.hosts, team_host, self.origins, is_on_loopback));
             let serve_all = |protocol, listeners: Vec<Listener>, max_idle| {
                 let (router, stop, idle) = (router.clone(), &stop, Arc::new(IdleConnections::new(max_idle)));
                 let serve = move |client: AcceptedConnection, is_extra: bool| {

@@ -1,5 +1,6 @@
 //! HTTP itself: connections, credentials, bodies and answers. All routes use it.
 
+pub(crate) mod admission;
 pub(crate) mod body;
 pub(crate) mod client;
 pub(crate) mod connection;
@@ -10,7 +11,6 @@ pub(crate) mod forwarded;
 pub(crate) mod guard;
 pub(crate) mod lingering;
 pub(crate) mod listener;
-pub(crate) mod output;
 pub(crate) mod request;
 pub(crate) mod request_timer;
 pub(crate) mod response;

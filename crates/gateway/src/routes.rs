@@ -4,6 +4,7 @@
 //!
 //! The status of an error is that of its [`Reason`](bellwether_delivery::Reason).
 
+mod class;
 mod route;
 mod schema;
 mod typed_paths;
@@ -21,6 +22,7 @@ use bellwether_delivery::MAX_CAPACITY;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
+pub(crate) use self::class::Class;
 pub(crate) use self::route::{Need, Route, erased, list_routes};
 use crate::api::Api;
 use crate::durable::{backup, buckets, dead_letters, groups, job_answer, processes, streams, work};
@@ -101,7 +103,7 @@ list_routes! {
     /// The paths as plain text
     /// 200 text/plain;charset=utf-8 text - a list
     /// 303 - redirect to the dashboard, if the client accepts HTML
-    GET "/" index = index;
+    GET "/" index = index, is open;
 
     /// This document
     /// 200 object - OpenAPI 3.1

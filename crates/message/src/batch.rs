@@ -5,6 +5,7 @@ mod builder;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 
@@ -32,6 +33,8 @@ struct Inner {
     topic_starts: Vec<u32>,
     /// Size in bytes of all of this.
     allocated: usize,
+    /// The [notes](Envelope::verbatim_note) of the first 64 messages. Batches with large messages have fewer.
+    verbatim: AtomicU64,
 }
 
 impl Batch {
@@ -141,6 +144,10 @@ impl Batch {
     pub(crate) fn record(&self, index: u32) -> &Record {
         const NONE: &str = "an envelope's position is within its batch";
         self.0.records.get(index as usize).expect(NONE)
+    }
+
+    pub(crate) fn verbatim_notes(&self) -> &AtomicU64 {
+        &self.0.verbatim
     }
 
     pub(crate) fn source(&self) -> &Arc<Source> {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 
@@ -30,6 +31,8 @@ struct Standalone {
     /// `payload ‖ head ‖ head length ‖ tag`, see [`crate::Sealer`].
     body: Bytes,
     record: Record,
+    /// See [`Envelope::verbatim_note`].
+    verbatim: AtomicU64,
 }
 
 /// Why decoding cannot fail.
@@ -38,7 +41,12 @@ const HAS_TOPIC: &str = "the topic of a published message is valid";
 
 impl Envelope {
     pub(crate) fn standalone(source: Arc<Source>, body: Bytes, record: Record) -> Self {
-        Self(Storage::Standalone(Arc::new(Standalone { source, body, record })))
+        Self(Storage::Standalone(Arc::new(Standalone {
+            source,
+            body,
+            record,
+            verbatim: AtomicU64::new(0),
+        })))
     }
 
     pub(crate) fn in_batch(batch: Batch, index: u32) -> Self {
@@ -49,6 +57,15 @@ impl Envelope {
         match &self.0 {
             Storage::Standalone(standalone) => &standalone.record,
             Storage::InBatch(batch, index) => batch.record(*index),
+        }
+    }
+
+    /// The bit that notes that the payload is [written as it is](crate::MessageJson::verbatim_payload), and the word that has it.
+    /// All clones share it. The mask is 0 if the message has no such bit.
+    pub(crate) fn verbatim_note(&self) -> (u64, &AtomicU64) {
+        match &self.0 {
+            Storage::Standalone(standalone) => (1, &standalone.verbatim),
+            Storage::InBatch(batch, index) => (1_u64.checked_shl(*index).unwrap_or(0), batch.verbatim_notes()),
         }
     }
 

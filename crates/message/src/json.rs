@@ -3,6 +3,7 @@
 mod writer;
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering::Relaxed;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,11 +11,13 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::value::RawValue;
 
 pub use self::writer::JsonWriter;
-use self::writer::has_byte;
+use self::writer::{has_byte, needs_escapes};
 use crate::{ContentType, Envelope};
 
 /// Space that is reserved for a message in addition to its payload. Most need no more.
 const FIELDS_BYTES: usize = 512;
+/// The characters beyond ASCII at which some readers end a line, with their escapes.
+const LINE_ENDS: [(&str, &str); 3] = [("\u{85}", r"\u0085"), ("\u{2028}", r"\u2028"), ("\u{2029}", r"\u2029")];
 
 /// Writes an envelope as JSON.
 ///
@@ -56,12 +59,20 @@ impl<'a> MessageJson<'a> {
 
     /// Appends the JSON to `out`, on one line.
     pub fn write(&self, out: &mut Vec<u8>) {
+        out.reserve(FIELDS_BYTES + self.envelope.payload().len());
+        let content_type = self.write_before_payload(out);
+        self.write_payload(&content_type, out);
+        out.push(b'}');
+    }
+
+    /// Appends the JSON up to the comma before the payload, and returns the type of that.
+    #[doc(hidden)]
+    pub fn write_before_payload(&self, out: &mut Vec<u8>) -> ContentType {
         let envelope = self.envelope;
         let head = envelope.head();
         let reporting_node = envelope.reporting_node();
         let content_type = head.content_type();
-        let payload = envelope.payload();
-        out.reserve(FIELDS_BYTES + payload.len());
+        out.reserve(FIELDS_BYTES);
         let mut json = JsonWriter(out);
         json.raw(r#"{"id":""#).message_id(envelope);
         json.raw(r#"","instance":""#).raw(envelope.instance().name());
@@ -86,12 +97,55 @@ impl<'a> MessageJson<'a> {
         }
         json.raw(r#","content_type":"#).string(content_type.name());
         json.raw(r#","signed":"#).value(&envelope.is_signed());
-        match Payload::of(payload, &content_type) {
+        content_type
+    }
+
+    /// Appends the payload with its comma and its key.
+    #[doc(hidden)]
+    pub fn write_payload(&self, content_type: &ContentType, out: &mut Vec<u8>) {
+        let mut json = JsonWriter(out);
+        match Payload::of(self.envelope.payload(), content_type) {
             Payload::Json(value) => json.raw(r#","payload":"#).raw(&*value),
             Payload::Text(text) => json.raw(r#","payload":"#).string(text),
             Payload::Bytes(bytes) => json.raw(r#","payload_base64":"#).base64(bytes),
         };
-        json.raw("}");
+    }
+
+    /// The bytes of the payload, if every format has them as they are: a JSON value, or the inside of a string. The first caller
+    /// parses them, and notes the result in the message.
+    #[doc(hidden)]
+    pub fn verbatim_payload(&self, content_type: &ContentType) -> Option<&'a [u8]> {
+        let (payload, (bit, notes)) = (self.envelope.payload(), self.envelope.verbatim_note());
+        if notes.load(Relaxed) & bit == 0 {
+            let text = match Payload::of(payload, content_type) {
+                Payload::Json(Cow::Borrowed(value)) => Some(value),
+                Payload::Text(text) => Some(text).filter(|text| !needs_escapes(text)),
+                Payload::Json(Cow::Owned(_)) | Payload::Bytes(_) => None,
+            };
+            text.filter(|text| !has_line_ends(text))?;
+            notes.fetch_or(bit, Relaxed);
+        }
+        Some(match content_type.is_json_string() {
+            true => payload,
+            false => payload.trim_ascii(),
+        })
+    }
+}
+
+fn has_line_ends(json: &str) -> bool {
+    !json.is_ascii() && LINE_ENDS.iter().any(|(raw, _)| json.contains(raw))
+}
+
+/// Escapes, in the JSON from `start` on, the characters beyond ASCII at which some readers end a line. JSON has them only
+/// in strings, so its value stays the same.
+#[doc(hidden)]
+pub fn escape_line_ends(out: &mut Vec<u8>, start: usize) {
+    let beyond_ascii = out.get(start..).filter(|json| !json.is_ascii());
+    let json = beyond_ascii.and_then(|json| str::from_utf8(json).ok());
+    if let Some(json) = json.filter(|json| has_line_ends(json)) {
+        let escaped = (LINE_ENDS.iter()).fold(json.to_owned(), |json, (raw, escape)| json.replace(raw, escape));
+        out.truncate(start);
+        out.extend_from_slice(escaped.as_bytes());
     }
 }
 

@@ -23,8 +23,7 @@ use bellwether::event_types::Checked;
 use bellwether::streams::StreamName;
 use bellwether::{Instance, MessageId, Node, Topic};
 use bellwether_access::{PolicyWatch, Session};
-use bellwether_delivery::OwnMessages;
-use bellwether_delivery::Turn;
+use bellwether_delivery::{Output, OwnMessages, Turn};
 
 use self::access::Rights;
 use self::input::{Hold, LastChecked, Outcome, Storing};
@@ -36,7 +35,6 @@ use crate::draft_builder::DraftBuilder;
 use crate::fault::Fault;
 use crate::jetstream::home::publishing::Targets;
 use crate::message_encoder::MessageEncoder;
-use crate::output_buffer::{OutputBuffer, WRITTEN_CHUNKS};
 use crate::pings::{Due, Pings};
 use crate::server_context::ServerContext;
 use crate::subscriptions::Subscriptions;
@@ -103,7 +101,7 @@ pub(crate) struct Client {
     /// The additions of awaited readers that its subscriptions were compared with.
     awaited_seen: u64,
     encoder: MessageEncoder,
-    output: OutputBuffer,
+    pub(crate) output: Output,
     own_pings: Pings,
     opened_at: Duration,
     /// When the current input was read: one clock reading for many messages.
@@ -153,7 +151,7 @@ impl Client {
             definitions_seen: 0,
             awaited_seen: server.awaited.additions(),
             encoder: MessageEncoder::new(server.naming),
-            output: OutputBuffer::default(),
+            output: Output::current(),
             own_pings: Pings::new(server.settings.ping_interval, now),
             opened_at: now,
             input_at: now,
@@ -168,16 +166,6 @@ impl Client {
         Some(this)
     }
 
-    /// The next bytes to write to the socket.
-    pub(crate) fn output(&self) -> &[u8] {
-        self.output.front()
-    }
-
-    /// The chunks of output that the next write sends to the client, in order.
-    pub(crate) fn output_parts(&self) -> [&[u8]; WRITTEN_CHUNKS] {
-        self.output.parts()
-    }
-
     /// Whether the connection is ending, once the pending output is written.
     pub(crate) fn is_closing(&self) -> bool {
         self.is_closing
@@ -188,16 +176,10 @@ impl Client {
         self.is_leaving = true;
     }
 
-    /// `bytes` of the pending output were written to the socket.
-    pub(crate) fn on_written(&mut self, bytes: usize) {
-        self.output.advance(bytes);
+    /// The client has taken some of the pending output.
+    pub(crate) fn on_written(&mut self) {
         self.progress_at = self.server.now();
         self.has_written = true;
-    }
-
-    /// Bytes of output that wait, and are not shared with other clients.
-    pub(crate) fn unwritten(&self) -> usize {
-        self.output.own_bytes()
     }
 
     /// The session of a client that needs [ticks](Self::on_tick) only for its pings, and when access or the listener has changed.
@@ -234,16 +216,13 @@ impl Client {
         self.confirmations.poll(context);
         self.update_payload_limit();
         if self.output.is_empty() {
-            self.progress_at = now;
-            if !std::mem::take(&mut self.has_written) {
-                self.output.release();
-            }
+            (self.progress_at, self.has_written) = (now, false);
         } else if now.saturating_sub(self.progress_at) >= self.server.settings.write_deadline {
             return self.fail(Fault::SlowConsumer);
         }
         match self.own_pings.on_tick(now) {
             Due::Nothing => {}
-            Due::Ping => self.output.add(|out| out.extend_from_slice(b"PING\r\n")),
+            Due::Ping => self.output.tail().extend_from_slice(b"PING\r\n"),
             Due::Stale => self.fail(Fault::Stale),
         }
     }
@@ -256,9 +235,10 @@ impl Client {
         if fault == Fault::SlowConsumer {
             self.log_slow_consumer();
             self.output.drop_unstarted();
+            self.output.place().give_up();
         }
         if let Some(line) = fault.line() {
-            self.output.add(|out| out.extend_from_slice(line.as_bytes()));
+            self.output.tail().extend_from_slice(line.as_bytes());
         }
         self.has_lost_message |= matches!(fault, Fault::NotStored | Fault::Stopping);
         tracing::debug!(client = self.options.name(), %fault, "NATS client error");

@@ -1,17 +1,17 @@
 //! The I/O loop of one client connection.
 
 use std::future::poll_fn;
-use std::io::{self, ErrorKind, IoSlice};
+use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
-use bellwether_delivery::{Changes, Charge, Room, SessionWatch, UnfinishedInput};
+use bellwether_delivery::{Changes, ClientStream, SessionWatch, UnfinishedInput};
 use bellwether_message::BatchBuilder;
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Interval, MissedTickBehavior, Sleep, interval, sleep, timeout};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -37,7 +37,7 @@ pub(crate) type UrlsWatch = tokio::sync::watch::Receiver<Urls>;
 /// disconnected `disconnect_after` later.
 pub(crate) async fn serve(
     client: &mut Client,
-    socket: impl AsyncRead + AsyncWrite + Unpin,
+    socket: ClientStream,
     urls: UrlsWatch,
     stop: CancellationToken,
     disconnect_after: Duration,
@@ -49,15 +49,11 @@ pub(crate) async fn serve(
         read_bytes: QUIET_READ_BYTES,
         unfinished: UnfinishedInput::current(),
         has_more_input: false,
-        is_flushed: true,
         is_blocked: false,
-        room: Room::current(),
         events: Events::new(urls, stop, disconnect_after),
     };
-    let mut charge = Charge::new(0);
     let served = poll_fn(|context| {
         let served = connection.poll(context);
-        charge.set(connection.client.unwritten());
         connection.events.resume_ticks(connection.client);
         served
     });
@@ -72,23 +68,21 @@ pub(crate) async fn serve(
     }
 }
 
-struct Connection<'a, S> {
+struct Connection<'a> {
     client: &'a mut Client,
-    socket: S,
+    socket: ClientStream,
     input: BytesMut,
     read_bytes: usize,
     unfinished: UnfinishedInput,
     /// Whether the last read has filled the buffer.
     has_more_input: bool,
-    is_flushed: bool,
     /// Whether the socket takes no more output. Deliveries then still move to the client's own buffer, up to its limit,
-    /// so that the node's buffers stay empty, unless memory for clients is short.
+    /// so that the node's buffers stay empty, as long as memory for clients is ample.
     is_blocked: bool,
-    room: Room,
     events: Events,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
+impl Connection<'_> {
     /// Serves the client until there is nothing left to do, or its turn is over. Ready when the node ends the
     /// connection, or with an error when it is lost.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -106,9 +100,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
                 }
             };
             let has_appended = self.client.poll_appends(context);
-            let has_room = self.room.poll(context).is_ready();
-            let has_taken = has_room && self.takes_deliveries() && self.client.pump();
-            let has_answered = self.client.poll_pings(context) | (has_room && self.client.pump_jetstream());
+            let has_taken = self.takes_deliveries() && self.client.pump();
+            let has_answered = self.client.poll_pings(context) | self.client.pump_jetstream();
             let has_written = self.poll_write(context)?;
             if self.client.is_closing() {
                 return Poll::Ready(Ok(()));
@@ -117,7 +110,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
             if has_read || has_appended || has_taken || has_answered || has_written {
                 continue;
             }
-            if !has_room || !self.takes_deliveries() {
+            if !self.takes_deliveries() {
                 return Poll::Pending;
             }
             ready!(self.client.poll_woken(context));
@@ -125,18 +118,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
     }
 
     fn takes_deliveries(&self) -> bool {
-        (self.is_blocked && !self.room.is_short()) || !self.client.has_enough()
+        (self.is_blocked && self.client.output.place().pool().is_ample()) || !self.client.has_enough()
     }
 
     /// Carries out the client's operations, and reads more input after the last one. Returns whether there was any.
     fn poll_read(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let before = self.input.len();
-        let Poll::Ready(needed) = self.client.poll_input(context, &mut self.input) else {
-            self.unfinished.set(0);
+        let needed = self.client.poll_input(context, &mut self.input);
+        if needed.is_pending() || self.input.len() < before {
+            self.unfinished.end();
+        }
+        let Poll::Ready(needed) = needed else {
             return Ok(self.input.len() < before);
         };
-        if !self.unfinished.set(self.input.len()) {
-            return Ok(self.input.len() < before);
+        match self.unfinished.poll_room(self.input.len(), needed, context) {
+            Poll::Ready(true) => {}
+            Poll::Ready(false) => return Err(ErrorKind::OutOfMemory.into()),
+            Poll::Pending => return Ok(self.input.len() < before),
         }
         if self.input.is_empty() {
             // Back to the beginning of the buffer, so that small requests use the same memory again and again.
@@ -176,33 +174,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
     /// Writes the pending output until it is empty, or the socket takes no more. Returns whether some was written.
     fn poll_write(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let mut has_written = false;
-        while !self.client.output().is_empty() {
-            let socket = Pin::new(&mut self.socket);
-            let written = match self.client.output_parts() {
-                [only, [], ..] => socket.poll_write(context, only),
-                parts => socket.poll_write_vectored(context, &parts.map(IoSlice::new)),
-            };
-            match written {
-                Poll::Ready(Ok(0)) => return Err(ErrorKind::WriteZero.into()),
-                Poll::Ready(written) => {
-                    self.client.on_written(written?);
-                    (has_written, self.is_flushed, self.is_blocked) = (true, false, false);
-                }
-                Poll::Pending => {
-                    // Without budget, the runtime has not asked the socket.
-                    self.is_blocked |= has_budget_remaining();
-                    return Ok(has_written);
-                }
-            }
-        }
-        if !self.is_flushed {
-            match Pin::new(&mut self.socket).poll_flush(context) {
-                Poll::Ready(flushed) => {
-                    flushed?;
-                    self.is_flushed = true;
-                }
-                Poll::Pending => {}
-            }
+        let written = (self.client.output).poll_write(&mut self.socket, context, &mut has_written)?;
+        // Without budget, the runtime has not asked the socket.
+        self.is_blocked = written.is_pending() && (has_budget_remaining() || self.is_blocked && !has_written);
+        if has_written {
+            self.client.on_written();
         }
         Ok(has_written)
     }
@@ -309,14 +285,9 @@ impl Events {
 
 /// Sends the pending output and then reads until the client closes the connection. Closing it with unread input would
 /// reset it, and the client could lose our last message.
-async fn close(client: &mut Client, mut socket: impl AsyncRead + AsyncWrite + Unpin) {
-    while !client.output().is_empty() {
-        match socket.write(client.output()).await {
-            Ok(0) | Err(_) => return,
-            Ok(bytes) => client.on_written(bytes),
-        }
-    }
-    if socket.flush().await.is_err() || socket.shutdown().await.is_err() {
+async fn close(client: &mut Client, mut socket: ClientStream) {
+    let written = poll_fn(|context| client.output.poll_write(&mut socket, context, &mut false)).await;
+    if written.is_err() || socket.shutdown().await.is_err() {
         return;
     }
     let mut rest = vec![0; READ_BYTES];

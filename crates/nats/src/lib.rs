@@ -26,7 +26,6 @@ mod headers;
 mod destination;
 mod draft_builder;
 mod message_encoder;
-mod output_buffer;
 mod pings;
 mod subscriptions;
 

@@ -1,5 +1,6 @@
 //! The listener for NATS clients.
 
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::iter;
 use std::net::{IpAddr, SocketAddr};
@@ -10,15 +11,13 @@ use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
 use bellwether_delivery::{
-    Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream, announce_changes, max_payload_bytes, sockets,
+    ClientStream, Connections, DEFAULT_IDLE_CONNECTIONS, announce_changes, max_payload_bytes, sockets,
 };
 use bellwether_mesh::BoxFuture;
-use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
@@ -253,13 +252,12 @@ impl AcceptedConnection {
         }
         if let Some(tls) = tls.filter(|_| !self.is_over_limit) {
             // `INFO` is sent in plain text; the client's first byte then shows whether it starts TLS.
-            let info = client.output().to_vec();
-            match timeout(TLS_WITHIN, stream.write_all(&info)).await {
-                Ok(Ok(())) => client.on_written(info.len()),
-                _ => return,
+            let info = poll_fn(|context| client.output.poll_write(&mut stream, context, &mut false));
+            if !matches!(timeout(TLS_WITHIN, info).await, Ok(Ok(()))) {
+                return;
             }
             match timeout(TLS_WITHIN, first_byte(&stream)).await {
-                // TLS takes some KiB. In boxes, they are not part of each client without TLS.
+                // The handshake takes some KiB. In a box, they are not part of each client without TLS.
                 Ok(Ok(TLS_HANDSHAKE)) => {
                     if let Some(stream) = Box::pin(start_tls(tls.into(), stream)).await {
                         connection::serve(&mut client, stream, urls, stop, disconnect_after).await;
@@ -271,14 +269,14 @@ impl AcceptedConnection {
                 Ok(Ok(_)) | Err(_) => {}
             }
         }
-        connection::serve(&mut client, MovingStream::new(stream), urls, stop, disconnect_after).await;
+        connection::serve(&mut client, ClientStream::tcp(stream), urls, stop, disconnect_after).await;
     }
 }
 
-async fn start_tls(tls: TlsAcceptor, stream: TcpStream) -> Option<Box<TlsStream<MovingStream>>> {
-    let accepted = timeout(TLS_WITHIN, tls.accept(MovingStream::new(stream))).await.ok()?;
+async fn start_tls(tls: TlsAcceptor, stream: TcpStream) -> Option<ClientStream> {
+    let accepted = timeout(TLS_WITHIN, ClientStream::tls(stream, tls)).await.ok()?;
     let accepted = accepted.inspect_err(|err| tracing::debug!(%err, "TLS handshake with a NATS client failed"));
-    accepted.ok().map(Box::new)
+    accepted.ok()
 }
 
 async fn first_byte(stream: &TcpStream) -> io::Result<u8> {

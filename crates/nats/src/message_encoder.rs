@@ -12,6 +12,7 @@ use std::io::Write;
 use bellwether::messages::{EXPIRES_AT, IDEMPOTENCY_KEY};
 use bellwether::streams::{APPENDED_AS, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED, is_of_stream};
 use bellwether::{ContentType, DEFAULT_EVENT, Envelope, Head, Instance, Timestamp};
+use bellwether_delivery::{Inserted, write_payload};
 use bellwether_message::LONG_SUBJECT;
 use bellwether_message::copy::COPIED_FROM;
 
@@ -19,9 +20,6 @@ use crate::destination::Destination;
 use crate::headers::{self, CONTENT_TYPE, STATUS, TTL};
 use crate::jetstream::frames::Message;
 use crate::subject::Naming;
-
-/// Bytes of a line besides subject and sid: `MSG`, a size and the line ends.
-const LINE_BYTES: usize = 32;
 
 /// Writes the messages of one client, reusing its buffers.
 #[derive(Debug, Default)]
@@ -59,6 +57,14 @@ fn write_number(number: usize, out: &mut Vec<u8>) {
         }
     }
     out.extend_from_slice(digits.get(at - 1..).unwrap_or_default());
+}
+
+/// Writes the payload, with which a message ends.
+#[inline]
+fn write_last_line(envelope: &Envelope, out: &mut Vec<u8>) -> Inserted {
+    let inserted = write_payload(envelope, envelope.payload(), out);
+    out.extend_from_slice(b"\r\n");
+    inserted
 }
 
 /// Whether a client gets headers with a message.
@@ -127,18 +133,14 @@ impl MessageEncoder {
         envelope: &Envelope,
         choice: HeaderChoice,
         out: &mut Vec<u8>,
-    ) {
-        let payload = envelope.payload();
+    ) -> Inserted {
         let needs_origin = choice == HeaderChoice::WithOrigin && destination.names_instance();
         if !needs_origin && envelope.has_only_payload() {
-            out.reserve(destination.line().len() + payload.len() + LINE_BYTES);
             out.extend_from_slice(b"MSG");
             out.extend_from_slice(destination.line());
-            write_number(payload.len(), out);
-            for part in [&b"\r\n"[..], payload, b"\r\n"] {
-                out.extend_from_slice(part);
-            }
-            return;
+            write_number(envelope.payload().len(), out);
+            out.extend_from_slice(b"\r\n");
+            return write_last_line(envelope, out);
         }
         let head = envelope.head();
         self.reply.clear();
@@ -154,11 +156,17 @@ impl MessageEncoder {
             out.push(b' ');
             out.extend_from_slice(&self.reply);
         }
-        self.write_body(envelope, &head, has_headers.then_some(choice), out);
+        self.write_body(envelope, &head, has_headers.then_some(choice), out)
     }
 
     /// Writes a message that a consumer of a stream delivers, with the subject for the answer.
-    pub(crate) fn write_of_stream(&mut self, message: &Message, sid: &[u8], choice: HeaderChoice, out: &mut Vec<u8>) {
+    pub(crate) fn write_of_stream(
+        &mut self,
+        message: &Message,
+        sid: &[u8],
+        choice: HeaderChoice,
+        out: &mut Vec<u8>,
+    ) -> Inserted {
         let head = message.envelope.head();
         let (choice, has_headers) = stream_headers(&message.envelope, message.names_instance, choice);
         let has_size = !message.has_payload && choice != HeaderChoice::None;
@@ -167,9 +175,10 @@ impl MessageEncoder {
             out.extend_from_slice(part);
         }
         if !message.has_payload {
-            return self.write_size(&message.envelope, &head, choice, out);
+            self.write_size(&message.envelope, &head, choice, out);
+            return None;
         }
-        self.write_body(&message.envelope, &head, has_headers.then_some(choice), out);
+        self.write_body(&message.envelope, &head, has_headers.then_some(choice), out)
     }
 
     /// Size in bytes of the headers and the payload that [`write_of_stream`](Self::write_of_stream) writes.
@@ -216,7 +225,13 @@ impl MessageEncoder {
     }
 
     /// Writes the sizes, the headers if there are any, and the payload.
-    fn write_body(&mut self, envelope: &Envelope, head: &Head<'_>, choice: Option<HeaderChoice>, out: &mut Vec<u8>) {
+    fn write_body(
+        &mut self,
+        envelope: &Envelope,
+        head: &Head<'_>,
+        choice: Option<HeaderChoice>,
+        out: &mut Vec<u8>,
+    ) -> Inserted {
         let payload = envelope.payload();
         if let Some(choice) = choice {
             self.write_block(envelope, head, choice);
@@ -228,8 +243,7 @@ impl MessageEncoder {
             write_number(payload.len(), out);
             out.extend_from_slice(b"\r\n");
         }
-        out.extend_from_slice(payload);
-        out.extend_from_slice(b"\r\n");
+        write_last_line(envelope, out)
     }
 
     /// The headers of a message's publisher; `None` if it has none.

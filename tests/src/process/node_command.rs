@@ -120,6 +120,14 @@ impl NodeCommand {
         self.run_by(net.program(host, program))
     }
 
+    /// Runs the node in the cgroup with this folder.
+    pub fn in_cgroup(self, folder: &Path) -> Self {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec "$@""#]);
+        shell.arg(folder).arg(self.command.as_std().get_program());
+        self.run_by(shell)
+    }
+
     /// Replaces the beginning of the command line.
     fn run_by(mut self, mut command: Command) -> Self {
         let planned = self.command.as_std();

@@ -70,13 +70,21 @@ impl Http {
     }
 }
 
+/// The options of a `CONNECT`. The token may be empty.
+pub(crate) fn nats_options(token: &str, more: &str) -> String {
+    match token {
+        "" => format!(r#"{{"verbose":false{more}}}"#),
+        token => format!(r#"{{"verbose":false,"auth_token":"{token}"{more}}}"#),
+    }
+}
+
 /// A connection to the NATS listener, with a subscription to `r` and all below it.
 pub(crate) struct NatsClient(BufReader<TcpStream>);
 
 impl NatsClient {
     pub(crate) async fn connect(address: SocketAddr, token: &str) -> Self {
         let mut this = Self(BufReader::new(TcpStream::connect(address).await.unwrap()));
-        let options = format!(r#"{{"verbose":false,"headers":true,"no_responders":true,"auth_token":"{token}"}}"#);
+        let options = nats_options(token, r#","headers":true,"no_responders":true"#);
         this.send(&format!("CONNECT {options}\r\nSUB r 1\r\nSUB r.> 2\r\n"))
             .await;
         this

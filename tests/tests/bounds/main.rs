@@ -9,6 +9,7 @@ mod bodies;
 mod clients;
 mod crowd;
 mod labels;
+mod limited;
 mod many_subjects;
 #[path = "../away/nowhere.rs"]
 mod nowhere;

@@ -8,7 +8,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, Pattern, Place};
 
 use super::Broker;
-use super::budget::list_if_filling;
+use super::budget::on_added;
 use super::exchange::Pushed;
 use super::state::State;
 use crate::catch_up::{Earlier, Missed, Running, unknown_end};
@@ -79,9 +79,9 @@ impl Broker {
                 if !inner.catch_ups.as_mut()?.on_fetched(source, &delivery) {
                     return None;
                 }
-                pushed.lost += inner.ring.push_of_many(delivery, &mut pushed.wake);
+                pushed.lost += inner.ring.push(delivery, &mut pushed.wake);
             }
-            list_if_filling(&mut state.filling, group, &mut inner);
+            on_added(&mut state.filling, group, &mut inner);
             Some(())
         });
         delivered.is_some()
@@ -224,9 +224,9 @@ impl State {
             self.catching_up.remove(&catch_ups.first);
         }
         for delivery in ended.into_iter().flat_map(|running| running.end(is_complete)) {
-            pushed.lost += inner.ring.push_of_many(delivery, &mut pushed.wake);
+            pushed.lost += inner.ring.push(delivery, &mut pushed.wake);
         }
-        list_if_filling(&mut self.filling, group, &mut inner);
+        on_added(&mut self.filling, group, &mut inner);
     }
 
     /// Gives up the catch-ups of all groups that `is_over` selects.

@@ -3,7 +3,7 @@
 use bellwether_message::{Batch, Instance, Pattern};
 
 use super::Broker;
-use super::budget::list_if_filling;
+use super::budget::on_added;
 use super::exchange::Pushed;
 use crate::counters::DropReason;
 use crate::delivery::{Delivery, EpochEnded, Gap, GapCause};
@@ -28,7 +28,7 @@ impl Broker {
                 for group in &state.routes.lookup(topic, range.len()).groups {
                     let mut inner = group.lock();
                     pushed.lost += inner.push_batch(slot, batch, range.clone(), &mut pushed.wake);
-                    list_if_filling(&mut state.filling, group, &mut inner);
+                    on_added(&mut state.filling, group, &mut inner);
                 }
             }
             let (mut for_taps, scope) = (Vec::new(), state.scope_of(slot));
@@ -57,7 +57,7 @@ impl Broker {
                 if let Some(worker) = worker.as_ref().or(leaving) {
                     let mut inner = worker.lock();
                     pushed.lost += inner.push_batch(slot, batch, *index..*index + 1, &mut pushed.wake);
-                    list_if_filling(&mut state.filling, worker, &mut inner);
+                    on_added(&mut state.filling, worker, &mut inner);
                     satisfied = inner.on_chosen().then(|| worker.clone());
                 }
                 if let Some(worker) = satisfied {

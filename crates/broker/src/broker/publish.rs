@@ -10,7 +10,7 @@ use bellwether_message::{
     Absorbed, BatchBuilder, Draft, DraftError, Envelope, Instance, MessageId, SealError, Timestamp,
 };
 
-use super::budget::list_if_filling;
+use super::budget::on_added;
 use super::publish_many::Wakeups;
 use super::state::State;
 use super::{Broker, Exchange, NotPublished, StorageProblem};
@@ -209,7 +209,7 @@ impl Exchange {
         let mut push = |group: &Arc<PatternGroup>| {
             let mut inner = group.lock();
             lost += inner.ring.push(Delivery::Message(envelope.clone()), wake);
-            list_if_filling(&mut state.filling, group, &mut inner);
+            on_added(&mut state.filling, group, &mut inner);
         };
         route.groups.iter().for_each(&mut push);
         for pattern in &route.queue_groups {

@@ -5,7 +5,7 @@
 
 use bellwether_message::{Absorbed, Draft, Instance, MessageId, SealError, Topic};
 
-use super::budget::list_if_filling;
+use super::budget::on_added;
 use super::exchange::Pushed;
 use super::{Broker, PublishError, Wakeups};
 use crate::delivery::Delivery;
@@ -46,9 +46,10 @@ impl Broker {
         for group in &receivers {
             let mut inner = group.lock();
             pushed.lost += inner.ring.push(Delivery::Message(envelope.clone()), &mut pushed.wake);
-            list_if_filling(&mut state.filling, group, &mut inner);
+            on_added(&mut state.filling, group, &mut inner);
         }
         satisfied.iter().for_each(|worker| state.remove_worker(worker));
+        exchange.keep_to_budget(state);
         // The disk and the links have to take the placeholder.
         let mut wakeups = Wakeups::default();
         wakeups.raised = state.raise_signals();

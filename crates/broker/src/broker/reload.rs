@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bellwether_message::{Instance, KeyRing, Sealer};
 
-use super::budget::list_if_filling;
+use super::budget::on_added;
 use super::exchange::Pushed;
 use super::{Broker, Exchange};
 use crate::settings::InstanceSettings;
@@ -40,7 +40,7 @@ impl Broker {
             for group in groups {
                 let mut inner = group.lock();
                 pushed.lost += inner.ring.apply(&settings, &mut pushed.wake);
-                list_if_filling(&mut state.filling, &group, &mut inner);
+                on_added(&mut state.filling, &group, &mut inner);
             }
         }
         exchange.finish(pushed);

@@ -68,7 +68,8 @@ impl Broker {
             group.lock().ring.mark_as_nodes_own(cursor);
         }
         if let Some(client) = &self.client {
-            group.lock().ring.set_client(cursor, client.clone());
+            let ring = &mut group.lock().ring;
+            ring.set_client(cursor, client.clone(), (&exchange.memory, exchange.instance));
         }
         Ok(Subscription::new(exchange, group, cursor, since))
     }

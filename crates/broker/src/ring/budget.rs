@@ -1,95 +1,139 @@
-//! What a ring takes of the [budget for clients](crate::ClientMemory), and how it gives some back.
+//! What a ring takes of the [budget for clients](ClientMemory), and how it gives some back.
 
-use bellwether_message::Piece;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bellwether_message::Instance;
 
 use super::cursor::Cursor;
 use super::{Item, Ring};
+use crate::client_memory::ClientMemory;
+use crate::memory_pool::{HeldOnce, Reservation};
 
-/// Places for items that an empty ring may keep.
-const SPARE_ITEMS: usize = 16;
+/// Places for items, and for pieces, that an empty ring may keep. These do not count.
+const SPARE_PLACES: usize = 16;
+
+/// The memory of a ring with clients.
+#[derive(Debug)]
+pub(super) struct Counted {
+    pub(super) memory: Arc<ClientMemory>,
+    instance: Instance,
+    /// The number of cursors of clients.
+    pub(super) clients: usize,
+    /// The places of the ring itself.
+    places: Reservation,
+    pieces: VecDeque<HeldPiece>,
+    /// The position of the first item whose piece is not listed yet.
+    until: u64,
+}
+
+/// A piece of memory with messages of the ring. It counts until the last ring lets go of it.
+#[derive(Debug)]
+struct HeldPiece {
+    /// The position of the first of these messages, and when it came, by the clock of the budget.
+    from: u64,
+    came_at: u64,
+    address: usize,
+    _counted: Arc<Reservation>,
+}
+
+impl Counted {
+    pub(super) fn new(memory: &Arc<ClientMemory>, instance: Instance) -> Self {
+        Self {
+            memory: memory.clone(),
+            instance,
+            clients: 0,
+            places: memory.unread[instance.index()].count(0),
+            pieces: VecDeque::new(),
+            until: 0,
+        }
+    }
+}
 
 impl Ring {
-    /// The address and size of the piece of memory with the newest message, and before them the other bytes that were added
-    /// since the last call.
-    pub(crate) fn take_added(&mut self) -> (usize, (usize, usize)) {
-        let own = self.own_memory();
-        let grown = own.saturating_sub(std::mem::replace(&mut self.counted, own));
-        (std::mem::take(&mut self.added) + grown, self.footprint.newest())
+    /// Whether only clients read. The messages of a program that embeds the node cannot be taken away, so they do not count.
+    pub(super) fn is_counted(&self) -> bool {
+        (self.counted.as_ref()).is_some_and(|counted| counted.clients == self.readers)
     }
 
-    pub(super) fn has_client(&self) -> bool {
-        self.cursors.iter().flatten().any(Cursor::is_of_client)
-    }
-
-    /// Copies messages that keep too much other memory alive, and returns their cost. The rings of clients leave the time for
-    /// that to the budget: a thousand with the same messages would all copy at once.
-    pub(crate) fn copy_if_sparse(&mut self) -> usize {
-        match self.footprint.is_excessive() {
-            true => self.footprint.shrink(self.items.iter_mut().map(Item::message)),
-            false => 0,
+    /// Counts the items that were added since the last call. `pieces` are those of all rings of the instance.
+    pub(crate) fn count_added(&mut self, pieces: &mut HeldOnce<usize, Reservation>) {
+        let (end, is_counted) = (self.end(), self.is_counted());
+        let Some(counted) = self.counted.as_mut().filter(|_| is_counted) else {
+            return;
+        };
+        // Only while there is room for the copies: a thousand rings with the same messages would all copy at once.
+        if self.footprint.is_excessive() && counted.places.pool().used() < counted.memory.allowance(counted.instance) {
+            let moved = self.footprint.shrink(self.items.iter_mut().map(Item::message));
+            counted.until = counted.until.min(end - moved as u64);
+            while counted.pieces.pop_back_if(|last| last.from >= counted.until).is_some() {}
         }
-    }
-
-    /// Notes which clients stall, and frees spare memory. Returns the earliest round since which a client with unread items has
-    /// stalled. It is the next round if they all only wait for the node.
-    pub(crate) fn begin_round(&mut self, round: u64) -> Option<u64> {
-        let end = self.end();
-        let clients = self.cursors.iter_mut().flatten().filter(|cursor| cursor.is_of_client());
-        let stalled_since = clients.filter_map(|cursor| {
-            let is_blocked = cursor.task.as_ref().is_none_or(|task| task.is_blocked());
-            if !is_blocked || cursor.position == end {
-                cursor.stalled = (cursor.position, round + 1);
-            } else if cursor.position != cursor.stalled.0 {
-                cursor.stalled = (cursor.position, round);
+        let from = std::mem::replace(&mut counted.until, end).max(self.start);
+        for (from, item) in (from..).zip(self.items.range((from - self.start) as usize..)) {
+            let Item::Message(message) = item else { continue };
+            let piece = message.piece();
+            if counted.pieces.back().is_none_or(|last| last.address != piece.begin) {
+                counted.pieces.push_back(HeldPiece {
+                    from,
+                    came_at: counted.memory.now(),
+                    address: piece.begin,
+                    _counted: pieces.hold(piece.begin, || counted.places.pool().count(piece.bytes)),
+                });
             }
-            (cursor.position < end).then_some(cursor.stalled.1)
-        });
-        let stalled_since = stalled_since.min();
-        self.free_spare();
-        stalled_since.filter(|_| !self.items.is_empty())
+        }
+        self.count_dropped();
     }
 
-    fn free_spare(&mut self) {
-        if self.items.capacity() > 4 * self.items.len() + SPARE_ITEMS {
-            self.items.shrink_to(2 * self.items.len());
+    /// Gives back the memory of the items that have left the ring.
+    pub(super) fn count_dropped(&mut self) {
+        let Some(counted) = &mut self.counted else { return };
+        while counted.pieces.get(1).is_some_and(|next| next.from <= self.start) {
+            counted.pieces.pop_front();
         }
         if self.items.is_empty() {
+            counted.pieces.clear();
             self.footprint = Default::default();
         }
+        let bytes = trim_places(&mut self.items) + trim_places(&mut counted.pieces);
+        counted.places.set(bytes);
     }
 
-    /// Bytes of the ring itself.
-    pub(crate) fn own_memory(&self) -> usize {
-        self.items.capacity() * size_of::<Item>()
+    /// How long the client that has stalled longest has left its items unread, and the bytes of the ring.
+    pub(crate) fn longest_stall(&self) -> Option<(u64, usize)> {
+        let now = (!self.items.is_empty()).then(|| self.now())?;
+        let behind = (self.cursors.iter().flatten()).filter(|cursor| cursor.position < self.end());
+        let longest = behind.filter_map(|cursor| self.stall_of(cursor, now)).max()?;
+        Some((longest, self.bytes))
     }
 
-    /// At most the bytes of the ring and its messages. Other rings may hold the same messages.
-    pub(crate) fn at_most(&self) -> usize {
-        self.own_memory() + self.bytes + self.footprint.surplus()
+    /// How long a client has left its next item unread although the node would have served it. `None` for other readers.
+    fn stall_of(&self, cursor: &Cursor, now: u64) -> Option<u64> {
+        let pieces = &self.counted.as_ref().filter(|_| cursor.is_of_client())?.pieces;
+        let of_next = pieces.partition_point(|piece| piece.from <= cursor.position);
+        let came_at = of_next.checked_sub(1).map_or(0, |index| pieces[index].came_at);
+        let until = cursor.task.as_ref().and_then(|task| task.last_chance()).unwrap_or(now);
+        Some(until.saturating_sub(cursor.unread_since.max(came_at)))
     }
 
-    /// The pieces of memory with its messages. A piece may come more than once.
-    pub(crate) fn pieces(&self) -> impl Iterator<Item = Piece> {
-        let mut previous = 0;
-        self.items.iter().filter_map(move |item| match item {
-            Item::Message(message) => {
-                Some(message.piece()).filter(|piece| std::mem::replace(&mut previous, piece.begin) != piece.begin)
-            }
-            Item::Other(_) => None,
-        })
-    }
-
-    /// Drops the items that only clients need which have stalled since `round` or longer. Returns the number of deliveries
-    /// lost.
-    pub(crate) fn shed(&mut self, round: u64) -> u64 {
-        let is_spared = |cursor: &&Cursor| !cursor.has_ended && (!cursor.is_of_client() || cursor.stalled.1 > round);
+    /// Drops the items that only clients need which have stalled for at least this long. Returns the number of deliveries lost.
+    pub(crate) fn shed(&mut self, stalled_for: u64) -> u64 {
+        let now = self.now();
+        let is_spared = |cursor: &&Cursor| !cursor.has_ended && self.stall_of(cursor, now) < Some(stalled_for);
         let spared = self.cursors.iter().flatten().filter(is_spared);
         let keep_from = spared.map(|cursor| cursor.position).min().unwrap_or(u64::MAX);
         let mut lost = 0;
         while self.start < keep_from && !self.items.is_empty() {
             lost += self.drop_oldest();
         }
-        self.free_spare();
+        self.count_dropped();
         lost
     }
+}
+
+/// Frees most of the unused places of a queue. Returns the bytes of the others.
+fn trim_places<T>(queue: &mut VecDeque<T>) -> usize {
+    if queue.capacity() > 4 * queue.len() + SPARE_PLACES {
+        queue.shrink_to(2 * queue.len());
+    }
+    queue.capacity().saturating_sub(SPARE_PLACES) * size_of::<T>()
 }

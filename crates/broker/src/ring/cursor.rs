@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::task::Waker;
 
+use bellwether_message::Instance;
 use bellwether_message::views::ClientInfo;
 
+use super::budget::Counted;
 use super::{Item, Ring, insert};
+use crate::client_memory::ClientMemory;
 use crate::client_task::ClientTask;
 
 /// Identifies a cursor of a ring.
@@ -22,9 +25,9 @@ pub(super) struct Cursor {
     /// [stopped](Ring::stop) and only keeps its group alive.
     pub(super) has_ended: bool,
     pub(super) waker: Option<Waker>,
-    /// Its position in the last round of the budget, and the round since which it has stalled there.
-    pub(super) stalled: (u64, u64),
-    /// The task that reads for a client, once it has read. A client that polls with separate requests may have none.
+    /// When it last read, or was woken for new items, by the clock of the budget.
+    pub(super) unread_since: u64,
+    /// The task that reads for a client, once it has read.
     pub(super) task: Option<Arc<ClientTask>>,
     /// Whether the reader is the node itself, not a program.
     is_nodes_own: bool,
@@ -49,7 +52,7 @@ impl Ring {
             lag: None,
             has_ended: false,
             waker: None,
-            stalled: (u64::MAX, 0),
+            unread_since: 0,
             task: None,
             is_nodes_own: false,
             client: None,
@@ -71,10 +74,13 @@ impl Ring {
         self.cursor(id).is_some_and(|cursor| cursor.is_nodes_own)
     }
 
-    /// Records which client has the subscription of this cursor.
-    pub(crate) fn set_client(&mut self, id: CursorId, client: Arc<ClientInfo>) {
+    /// Records which client has the subscription of this new cursor, and the budget that its unread items count towards.
+    pub(crate) fn set_client(&mut self, id: CursorId, client: Arc<ClientInfo>, budget: (&Arc<ClientMemory>, Instance)) {
+        let (memory, instance) = budget;
         if let Some(cursor) = self.cursor_mut(id) {
-            cursor.client = Some(client);
+            (cursor.client, cursor.unread_since) = (Some(client), memory.now());
+            let new = || Box::new(Counted::new(memory, instance));
+            self.counted.get_or_insert_with(new).clients += 1;
         }
     }
 
@@ -87,6 +93,9 @@ impl Ring {
     pub(crate) fn remove_cursor(&mut self, id: CursorId) -> bool {
         if let Some(cursor) = self.cursors.get_mut(id.0).and_then(Option::take) {
             self.readers -= 1;
+            if let Some(counted) = &mut self.counted {
+                counted.clients -= usize::from(cursor.client.is_some());
+            }
             self.asleep -= usize::from(cursor.waker.is_some());
             match cursor.lag {
                 Some(lag) => drop(self.leave_lag(lag)),
@@ -172,6 +181,12 @@ impl Cursor {
     /// Whether a client of a listener reads with it. Only these count towards the budget for clients, and lose to it.
     pub(super) fn is_of_client(&self) -> bool {
         self.client.is_some() && !self.has_ended
+    }
+
+    /// It takes items, or gets some that it has waited for.
+    pub(super) fn on_messages(&mut self, now: u64) {
+        self.unread_since = now;
+        self.task.iter().for_each(|task| task.on_messages());
     }
 
     /// Whether the cursor has missed nothing and has not ended.

@@ -16,6 +16,7 @@ use super::{Subscribed, SubscriptionEvent, SubscriptionFilter};
 use crate::beginning::Beginning;
 use crate::changes::Changes;
 use crate::client_presence::ClientPresence;
+use crate::place::Stall;
 use crate::refusal::{Reason, Refusal};
 use crate::users::refuse_user;
 
@@ -44,6 +45,8 @@ pub(super) struct OpenSubscription {
     last_report: Subscribed,
     /// A subscription was disconnected for reading too slowly. To continue without it would hide a loss.
     is_disconnected: bool,
+    /// Runs while a replay waits for credit.
+    stall: Stall,
     _permits: Vec<Permit>,
 }
 
@@ -116,6 +119,7 @@ impl OpenSubscription {
             cursor: None,
             last_report: subscribed.clone(),
             is_disconnected: false,
+            stall: Stall::default(),
             _permits: permits,
         };
         Ok((this, subscribed))
@@ -190,9 +194,19 @@ impl OpenSubscription {
         {
             return Poll::Ready(SubscriptionEvent::Presence(update));
         }
-        let polled = match may_deliver {
-            true => self.poll_delivery(context),
-            false => Poll::Pending,
+        let memory = self.node.client_memory();
+        let polled = if may_deliver || !self.subscriptions.iter().any(Subscription::is_replaying) {
+            self.stall.end();
+            if may_deliver {
+                self.poll_delivery(context)
+            } else {
+                Poll::Pending
+            }
+        } else if self.is_disconnected || self.stall.poll(memory, &memory.output, context).is_ready() {
+            self.is_disconnected = true;
+            Poll::Ready(None)
+        } else {
+            Poll::Pending
         };
         let Poll::Ready(delivery) = polled else {
             if self.has_new_reach(context) {

@@ -11,7 +11,7 @@ use tokio::runtime::{self, Handle};
 /// A connection that is registered with whichever runtime polls it. Otherwise the thread that has accepted it would wake
 /// up for each input, only to wake the thread of its client.
 #[derive(Debug)]
-pub struct MovingStream {
+pub(crate) struct MovingStream {
     /// `None` after a move that has failed.
     stream: Option<TcpStream>,
     runtime: runtime::Id,
@@ -19,14 +19,18 @@ pub struct MovingStream {
 
 impl MovingStream {
     /// Takes a connection of the present runtime. One task has to do all reading and writing: a move drops the wakers.
-    pub fn new(stream: TcpStream) -> Self {
+    pub(crate) fn new(stream: TcpStream) -> Self {
         Self {
             stream: Some(stream),
             runtime: Handle::current().id(),
         }
     }
 
-    fn here(&mut self) -> io::Result<Pin<&mut TcpStream>> {
+    pub(crate) fn socket(&self) -> Option<&TcpStream> {
+        self.stream.as_ref()
+    }
+
+    pub(crate) fn here(&mut self) -> io::Result<Pin<&mut TcpStream>> {
         let present = Handle::current().id();
         if std::mem::replace(&mut self.runtime, present) != present
             && let Some(stream) = self.stream.take()

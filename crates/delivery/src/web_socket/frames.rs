@@ -76,8 +76,8 @@ pub(super) struct FrameReader {
     start: usize,
     /// The kind and the data of a message whose last frame is missing.
     begun: Option<(u8, Vec<u8>)>,
-    /// Whether the rest of `input` is less than a frame.
-    lacks_input: bool,
+    /// The size of the message that is arriving, at most.
+    expected: usize,
 }
 
 impl FrameReader {
@@ -87,7 +87,7 @@ impl FrameReader {
             input: Vec::new(),
             start: 0,
             begun: None,
-            lacks_input: true,
+            expected: max_bytes,
         }
     }
 
@@ -103,9 +103,9 @@ impl FrameReader {
         }
     }
 
-    /// Bytes that have arrived of a message that [`next`](Self::next) could not return.
-    pub(super) fn unfinished(&self) -> usize {
-        self.begun_bytes() + (self.input.len() - self.start) * usize::from(self.lacks_input)
+    /// Bytes that have arrived of a message that [`next`](Self::next) could not return, and the most that it can have.
+    pub(super) fn unfinished(&self) -> (usize, usize) {
+        (self.begun_bytes() + self.input.len() - self.start, self.expected)
     }
 
     fn begun_bytes(&self) -> usize {
@@ -114,7 +114,6 @@ impl FrameReader {
 
     /// The next message, if all of it has arrived.
     pub(super) fn next(&mut self) -> Result<Option<Message>, ReadError> {
-        self.lacks_input = false;
         while let Some((first, mask, payload)) = self.next_frame()? {
             let (kind, mut data) = match first & !LAST {
                 CONTINUATION => self.begun.take().unwrap_or_default(),
@@ -132,12 +131,12 @@ impl FrameReader {
             }
             self.begun = Some((kind, data));
         }
-        self.lacks_input = true;
         Ok(None)
     }
 
     /// Moves past the next frame, if all of it has arrived. Returns its first byte, its mask, and the length of its payload.
     fn next_frame(&mut self) -> Result<Option<(u8, [u8; 4], usize)>, ReadError> {
+        self.expected = self.max_bytes;
         let Some((&[first, second], rest)) = self.input[self.start..].split_first_chunk() else {
             return Ok(None);
         };
@@ -163,6 +162,9 @@ impl FrameReader {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         if kind < CLOSE && length > self.max_bytes - self.begun_bytes() {
             return Err(ReadError::TooLarge(self.max_bytes));
+        }
+        if kind < CLOSE && first & LAST != 0 {
+            self.expected = self.begun_bytes() + length;
         }
         let Some((&mask, rest)) = rest.split_first_chunk().filter(|(_, rest)| rest.len() >= length) else {
             return Ok(None);
@@ -192,8 +194,8 @@ fn message(kind: u8, data: Vec<u8>) -> Result<Message, ReadError> {
     })
 }
 
-/// Appends the head of the one frame for a message, and returns its payload.
-pub(super) fn write_head(message: Message, out: &mut Vec<u8>) -> Vec<u8> {
+/// Appends the head of the one frame for a message, and returns its payload. The frame has `inserted` further bytes.
+pub(super) fn write_head(message: Message, inserted: usize, out: &mut Vec<u8>) -> Vec<u8> {
     let (kind, payload) = match message {
         Message::Text(text) => (TEXT, text.into_bytes()),
         Message::Binary(data) => (BINARY, data),
@@ -202,8 +204,8 @@ pub(super) fn write_head(message: Message, out: &mut Vec<u8>) -> Vec<u8> {
         Message::Close(None) => (CLOSE, Vec::new()),
         Message::Close(Some((code, reason))) => (CLOSE, [&code.to_be_bytes(), reason.as_bytes()].concat()),
     };
-    let length = (payload.len() as u64).to_be_bytes();
-    let (short, long) = match payload.len() {
+    let length = ((payload.len() + inserted) as u64).to_be_bytes();
+    let (short, long) = match payload.len() + inserted {
         ..=SHORT_BYTES => (length[7], &[][..]),
         126..=0xffff => (126, &length[6..]),
         _ => (127, &length[..]),
@@ -221,7 +223,7 @@ mod tests {
     /// The frame of a client with this first byte.
     fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
         let (mut frame, mask) = (Vec::new(), [0x37, 0xfa, 0x21, 0x3d]);
-        write_head(Message::Binary(payload.to_vec()), &mut frame);
+        write_head(Message::Binary(payload.to_vec()), 0, &mut frame);
         (frame[0], frame[1]) = (first, frame[1] | MASKED);
         frame.extend(mask);
         frame.extend(payload.iter().zip(mask.iter().cycle()).map(|(byte, mask)| byte ^ mask));
@@ -238,7 +240,7 @@ mod tests {
             }
             reader.free_spare();
         }
-        assert_eq!((reader.unfinished(), reader.input.capacity()), (0, 0));
+        assert_eq!((reader.unfinished().0, reader.input.capacity()), (0, 0));
         Ok(messages)
     }
 
@@ -253,7 +255,7 @@ mod tests {
         ];
         for (bytes, expected) in heads {
             let mut head = Vec::new();
-            assert_eq!(write_head(Message::Binary(vec![0; bytes]), &mut head).len(), bytes);
+            assert_eq!(write_head(Message::Binary(vec![0; bytes]), 0, &mut head).len(), bytes);
             assert_eq!(head, expected);
         }
     }

@@ -38,7 +38,7 @@ list_routes! {
     /// The head of the last part has an `end`. If its `after` is null, the backup begins with it, and earlier parts are void.
     /// ?after text - `next` in the head of the previous part
     /// 200 application/octet-stream binary - the part
-    GET "/v1/backup/{stream}" backup_part = save, with STREAM_NAME,
+    GET "/v1/backup/{stream}" backup_part = save, is building(8), with STREAM_NAME,
         errors BadField UnknownStream NotJoined HomeAway StreamLost TooFewCopies StreamConflict StorageFailed Stopping;
 
     /// Begin a restore, with the event types and the work groups that have no stream

@@ -99,7 +99,7 @@ list_routes! {
     /// 200 {values: BucketValue[], through: count, end: boolean} - a page, by revision. The next one is `after` the
     ///   number in `through`, unless this is the `end`
     /// BucketValue = {key: text, revision: count, message: Message}
-    GET "/v1/kv/{bucket}/keys" bucket_values = values, with BUCKET_NAME,
+    GET "/v1/kv/{bucket}/keys" bucket_values = values, is building(4), with BUCKET_NAME,
         errors BadField UnknownBucket HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// Read a value
@@ -108,7 +108,7 @@ list_routes! {
     /// header if-none-match text (\"17\") - the revision that the client has
     /// 200 */* any - the value, with the type that it was set with
     /// 304 - the client has this revision
-    GET "/v1/kv/{bucket}/keys/{*key}" bucket_value = get, with BUCKET_NAME KEY,
+    GET "/v1/kv/{bucket}/keys/{*key}" bucket_value = get, is building(1), with BUCKET_NAME KEY,
         errors BadQuery BadField UnknownBucket UnknownKey HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// Set a value

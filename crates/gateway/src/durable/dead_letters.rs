@@ -36,7 +36,7 @@ list_routes! {
     /// 200 Message[] - the last ones that the nodes still have, oldest first; their headers describe them. The header
     ///   `Bellwether-Incomplete: true` of the response means that some are missing: a node has not answered in time, or
     ///   there are too many
-    GET "/v1/groups/{group}/dead" dead_letters = list, with GROUP_NAME,
+    GET "/v1/groups/{group}/dead" dead_letters = list, is building(4), with GROUP_NAME,
         errors BadField UnknownGroup LimitExceeded Stopping;
 
     /// Hand a dead letter out again

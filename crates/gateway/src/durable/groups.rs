@@ -94,7 +94,7 @@ list_routes! {
     /// ?wait text (5s) - how long to wait: seconds, or a duration, up to 30 s; default: 0
     /// 200 {group: text, outcome: 'done'|'dead'|'open'} - `dead`: a message has become a dead letter; `open`: the time is
     ///   over
-    GET "/v1/groups/{group}/outcome" group_outcome = outcome, with GROUP_NAME,
+    GET "/v1/groups/{group}/outcome" group_outcome = outcome, is for_programs, with GROUP_NAME,
         errors BadField UnknownGroup OtherGroup HomeAway;
 
     /// Hand out everything again from a place on, also what is done

@@ -50,22 +50,26 @@ impl Items for Jobs {
             ack_wait_ms: self.worker.ack_wait_ms(),
             warning: self.worker.warning(),
         };
-        out.format.item("started", &Started { started }, &mut out.chunk);
+        out.format.item("started", &Started { started }, out.chunk.tail());
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
         let max = out.turn.left().min(CHUNK_JOBS);
-        let jobs = match self.worker.poll_jobs(context, max, CHUNK_PAYLOAD_BYTES) {
+        let jobs = match self
+            .worker
+            .poll_jobs(context, max, out.chunk.place().batch_bytes(CHUNK_PAYLOAD_BYTES))
+        {
             Poll::Pending => return,
             Poll::Ready(Ok(jobs)) => jobs,
             Poll::Ready(Err(refusal)) => return out.refuse(&refusal),
         };
         let bytes = jobs.iter().map(|job| job.envelope().payload().len() + JOB_BYTES);
-        out.chunk.reserve(bytes.sum());
+        out.chunk.tail().reserve(bytes.sum());
         for job in jobs {
             out.turn.count(job.envelope().payload().len());
             let json = JobJson(&job);
-            out.format.event("job", None, &mut out.chunk, |chunk| json.write(chunk));
+            out.format
+                .event("job", None, out.chunk.tail(), |chunk| json.write(chunk));
             job.into_id();
         }
     }

@@ -59,14 +59,14 @@ list_routes! {
     /// 200 application/x-ndjson text - lines
     /// 200 text/event-stream text - server-sent events
     /// Job = {job: text (events/a/1767225600000/17#1), delivery pending: count, message: Message, number?: count}
-    GET "/v1/work/{group}" work = receive, with GROUP_NAME PATTERN,
+    GET "/v1/work/{group}" work = receive, is staying, with GROUP_NAME PATTERN,
         errors BadField UnknownGroup BadInstance BadPattern TooManyPatterns OtherGroup TooManyGroups Stopping;
 
     /// Take jobs of a work group
     /// ?max Capacity - maximum number of jobs; default: 1
     /// ?wait text (5s) - how long to wait for the first one: seconds, or a duration, up to 30 s; default: 1 s
     /// 200 Job[] - the jobs; none if there was none in time
-    POST "/v1/work/{group}/take" take_jobs = take, with GROUP_NAME PATTERN,
+    POST "/v1/work/{group}/take" take_jobs = take, is for_programs, with GROUP_NAME PATTERN,
         errors BadField UnknownGroup BadInstance BadPattern TooManyPatterns OtherGroup TooManyGroups Stopping;
 
     /// Answer jobs of a work group
@@ -77,7 +77,7 @@ list_routes! {
     ///   list, how many have
     /// JobAnswer = exactly {op: JobOutcome, job: text (events/a/1767225600000/17#1), after?: count|text (10s),
     ///   reason?: text, last?: boolean, id? ref?: text}
-    POST "/v1/work/{group}/answer" answer_jobs = answer, needs OfPath, with GROUP_NAME,
+    POST "/v1/work/{group}/answer" answer_jobs = answer, is for_programs, needs OfPath, with GROUP_NAME,
         errors BadQuery UnknownGroup NotWaiting Unreachable TooManyCalls;
 }
 

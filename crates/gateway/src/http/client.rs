@@ -4,9 +4,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request};
-use axum::http::header::{USER_AGENT, WWW_AUTHENTICATE};
+use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bellwether::Node;
@@ -15,6 +14,7 @@ use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credential
 use bellwether_delivery::{Reason, Refusal, Transport, refuse_user};
 
 use crate::http::credentials::{has_query_token, misplaced_token, take_token};
+use crate::routes::Class;
 
 /// The authenticated client of a request. Handlers take it as an argument. Its session, and with it the usage that
 /// counts towards the client's limits, lasts as long as a handler keeps a clone.
@@ -69,18 +69,6 @@ impl Deref for Client {
     }
 }
 
-/// Paths that reveal nothing and need no authentication. Health probes have no token.
-pub(crate) const OPEN_PATHS: [&str; 3] = ["/", "/healthz", "/readyz"];
-/// The only other paths for the users of an application, besides those of Phoenix, each with the paths below it.
-const USER_PATHS: [&str; 6] = [
-    "/v1/subscribe",
-    "/v1/socket",
-    "/v1/presence",
-    "/v1/publish",
-    "/v1/messages",
-    "/v1/me",
-];
-
 /// Middleware that authenticates a request or rejects it. Handlers never see a token in the request's target.
 pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Request, next: Next) -> Response {
     let peer = request
@@ -88,7 +76,8 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
         .get::<Transport>()
         .copied()
         .unwrap_or(Transport::Tcp);
-    let is_open = OPEN_PATHS.contains(&request.uri().path());
+    let class = Class::noted(&request);
+    let is_open = !class.needs_credentials;
     let had_query_token = has_query_token(&request);
     let token = match take_token(&mut request) {
         // An open node requires no credentials. A proxy may pass on credentials that it has requested for itself.
@@ -103,27 +92,19 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
         // the dashboard to ask for a token before its first request.
         return ([(WWW_AUTHENTICATE, "Bearer")], next.run(request).await).into_response();
     }
-    let is_operator = is_from_operator(request.uri(), request.headers());
     let session = token.and_then(|token| {
         let caller = match peer.authenticate(&access, token.as_deref()) {
             Err(_) if had_query_token && token.is_none() => return Err(misplaced_token()),
             caller => caller?,
         };
         if caller.user_name().is_some() {
-            let is_below = |path| {
-                request
-                    .uri()
-                    .path()
-                    .strip_prefix(path)
-                    .is_some_and(|rest: &str| rest.is_empty() || rest.starts_with('/'))
-            };
-            if !USER_PATHS.into_iter().any(is_below) {
+            if !class.serves_users {
                 refuse_user(&caller, "use this path")?;
             }
             // A user with too many tabs is no problem of the node.
             return Ok(caller.open_session()?);
         }
-        let opened = match is_operator {
+        let opened = match class.may_use_reserve {
             true => caller.open_operator_session(),
             false => caller.open_session(),
         };
@@ -154,43 +135,6 @@ async fn blocked(caller: &Caller) -> Refusal {
         let _ = changes.changed().await;
     }
     Refusal::unauthenticated(AuthenticateError::Blocked, Some(caller.name()))
-}
-
-/// Paths where programs publish and receive messages. All other paths are for probes and operators.
-const MESSAGE_PATHS: [&str; 12] = [
-    "/v1/publish",
-    "/v1/messages",
-    "/v1/broadcast",
-    "/v1/logs",
-    "/v1/later",
-    "/v1/subscribe",
-    "/v1/presence/",
-    "/v1/work",
-    "/v1/append",
-    "/v1/streams/",
-    "/v1/socket",
-    "/socket/",
-];
-/// Beginning of the `User-Agent` of the command line.
-const COMMAND_LINE: &str = "bellwether/";
-
-/// Whether a request comes from a probe or an operator. They are served even if programs use up all connections.
-pub(crate) fn is_from_operator(uri: &Uri, headers: &HeaderMap) -> bool {
-    let path = uri.path();
-    // Programs wait there for the result of their messages.
-    let is_result =
-        path.ends_with("/outcome") || ((path.starts_with("/v1/processes/") || path == "/v1/subsystems") && waits(uri));
-    let is_message_path = is_result || MESSAGE_PATHS.iter().any(|beginning| path.starts_with(beginning));
-    !is_message_path || is_from_command_line(headers)
-}
-
-pub(crate) fn is_from_command_line(headers: &HeaderMap) -> bool {
-    let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
-    agent.starts_with(COMMAND_LINE.as_bytes())
-}
-
-fn waits(uri: &Uri) -> bool {
-    uri.query().is_some_and(|query| query.contains("wait="))
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Client {

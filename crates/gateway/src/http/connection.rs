@@ -11,8 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, StatusCode};
-use axum::response::IntoResponse;
-use bellwether_delivery::{Handover, Reason, Refusal, Transport, admit_subscriber};
+use bellwether_delivery::{Handover, Transport};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -23,11 +22,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use crate::http::client::{is_from_command_line, is_from_operator};
+use crate::http::admission::Extra;
 use crate::http::endless::{Endless, RestOfBody, Takeover};
 use crate::http::lingering::{self, LentStream};
 use crate::http::listener::AcceptedConnection;
-use crate::http::output::{Answers, needed_mib};
 use crate::http::request_timer::{HEADER_TIMEOUT, IDLE_TIMEOUT, IdleConnections, RequestTimer};
 
 /// Time for a client beyond the limits to send its request, which is the only one, and time until its connection ends.
@@ -39,14 +37,11 @@ const LAST_REQUEST_WITHIN: Duration = Duration::from_millis(200);
 /// Buffer per connection and direction. Large enough for a subscription to the maximum number of patterns.
 const CONNECTION_BUFFER_BYTES: usize = 128 * 1024;
 
-/// The paths at which clients subscribe or work, and so keep their connections.
-const STAYING_PATHS: [&str; 4] = ["/v1/subscribe", "/v1/socket", "/socket/websocket", "/v1/work/"];
-
 /// Serves a client until it disconnects or `stop` is cancelled. If it is beyond the limits (`is_extra`), only a probe
 /// or an operator is served.
 pub(crate) fn serve(
     client: AcceptedConnection,
-    router: (TowerToHyperService<Router>, Answers),
+    router: TowerToHyperService<Router>,
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
@@ -63,7 +58,7 @@ pub(crate) fn serve(
 
 async fn serve_client(
     client: AcceptedConnection,
-    router: (TowerToHyperService<Router>, Answers),
+    router: TowerToHyperService<Router>,
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
@@ -81,7 +76,7 @@ async fn serve_client(
             return;
         }
     };
-    let (stream, mut returned) = LentStream::new(stream);
+    let (stream, mut returned) = LentStream::new(Box::new(stream));
     let handover = Handover::new(stop.clone(), &address);
     // Boxed, so that a subscriber does not keep its memory.
     let rest = Box::pin(serve_requests(
@@ -111,7 +106,7 @@ async fn serve_requests(
     stream: LentStream,
     peer: Transport,
     handover: Handover,
-    (router, answers): (TowerToHyperService<Router>, Answers),
+    router: TowerToHyperService<Router>,
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: &CancellationToken,
@@ -129,25 +124,15 @@ async fn serve_requests(
     let (is_flushed, takeover) = (stream.is_flushed.clone(), Takeover::default());
     let (stopping, taking_over) = (stop.clone(), takeover.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let (uri, needed_mib) = (request.uri(), needed_mib(&request));
-        let stays = needed_mib.is_some() && STAYING_PATHS.iter().any(|beginning| uri.path().starts_with(beginning));
-        let admitted = match (is_extra || stays) && !is_from_operator(uri, request.headers()) {
-            true if is_extra => Err(too_many_connections(places)),
-            true => admit_subscriber(&answers.node),
-            false => Ok(()),
-        };
-        // An operator has to see why the node has no room.
-        let needed_mib = needed_mib.filter(|mib| *mib > 0 || stays || !is_from_command_line(request.headers()));
         let (takeover, version) = (taking_over.clone(), request.version());
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(handover.clone());
-        let served = admitted.map(|()| router.call(request));
-        let (answers, is_last) = (answers.clone(), stopping.is_cancelled() || served.is_err());
+        if is_extra {
+            request.extensions_mut().insert(Extra(places));
+        }
+        let (served, is_last) = (router.call(request), stopping.is_cancelled());
         async move {
-            let mut response = match served {
-                Ok(served) => answers.counted(needed_mib, served).await,
-                Err(err) => err.into_response(),
-            };
+            let Ok(mut response) = served.await;
             let is_endless = response.extensions().get::<Endless>().is_some();
             if is_endless {
                 response = response.map(|body| takeover.first_part(body, version));
@@ -188,12 +173,4 @@ async fn serve_requests(
         rest.flatten().map_or(Poll::Pending, |rest| Poll::Ready(Some(rest)))
     })
     .await
-}
-
-fn too_many_connections(places: usize) -> Refusal {
-    let words = format!(
-        "this node has no place for more clients: {places} connections are idle, which is the maximum, or it lacks \
-         memory or may not open more files; try again later"
-    );
-    Refusal::new(Reason::TooManyConnections, words)
 }

@@ -11,12 +11,11 @@ use std::task::{Context, Poll};
 
 use axum::body::{Body, HttpBody};
 use axum::http::Version;
+use bellwether_delivery::{ClientStream, Output};
 use bellwether_lock::Mutex;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use hyper::body::Frame;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
-
-use crate::http::listener::Stream;
 
 /// As an extension of a response: its body ends only when its client or its node goes.
 #[derive(Clone, Copy)]
@@ -68,17 +67,24 @@ pub(crate) struct RestOfBody {
 
 impl RestOfBody {
     /// Writes the body until it ends, as fast as the client reads. Fails if the client disconnects.
-    pub(crate) async fn write(mut self, stream: &mut Box<dyn Stream>) -> io::Result<()> {
-        let mut may_read = true;
+    pub(crate) async fn write(mut self, stream: &mut ClientStream) -> io::Result<()> {
+        let (mut may_read, mut output) = (true, Output::current());
         while let Some(data) = poll_fn(|context| self.poll_data(stream, &mut may_read, context)).await? {
-            if !self.is_chunked {
-                stream.write_all(&data).await?;
-            } else if !data.is_empty() {
-                let size = format!("{:x}\r\n", data.len());
-                let mut chunk = size.as_bytes().chain(data).chain(&b"\r\n"[..]);
-                stream.write_all_buf(&mut chunk).await?;
+            // What is rendered already goes into the same chunk, and the same write.
+            let bytes = data.len() as u64 + self.body.size_hint().lower();
+            let is_chunk = self.is_chunked && bytes > 0;
+            if is_chunk {
+                output.push(format!("{bytes:x}\r\n").into(), false);
             }
-            stream.flush().await?;
+            output.push(data, true);
+            while self.body.size_hint().lower() > 0 {
+                let more = poll_fn(|context| self.poll_data(stream, &mut may_read, context)).await?;
+                output.push(more.unwrap_or_default(), true);
+            }
+            if is_chunk {
+                output.push(Bytes::from_static(b"\r\n"), true);
+            }
+            poll_fn(|context| output.poll_write(stream, context, &mut false)).await?;
         }
         if self.is_chunked {
             stream.write_all(b"0\r\n\r\n").await?;
@@ -90,7 +96,7 @@ impl RestOfBody {
     /// not read again, so it cannot keep the node busy: the next heartbeat shows whether it has gone.
     fn poll_data(
         &mut self,
-        stream: &mut Box<dyn Stream>,
+        stream: &mut ClientStream,
         may_read: &mut bool,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Option<Bytes>>> {

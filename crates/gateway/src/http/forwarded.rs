@@ -8,8 +8,8 @@ use axum::http::header::HOST;
 use bellwether_access::Access;
 use bellwether_delivery::Transport;
 
-use crate::http::client::OPEN_PATHS;
 use crate::http::guard::split_port;
+use crate::routes::Class;
 
 /// Headers that proxies add, besides those that begin with `x-forwarded-`.
 const HEADERS: [&str; 7] = [
@@ -40,7 +40,7 @@ pub(crate) fn mark(mut request: Request, access: &Access, is_on_loopback: bool) 
         )
     {
         request.extensions_mut().insert(Forwarded);
-        if access.is_open() && !OPEN_PATHS.contains(&request.uri().path()) {
+        if access.is_open() && Class::noted(&request).needs_credentials {
             access.note_forwarded();
         }
     }

@@ -11,11 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bellwether_delivery::ClientStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-
-use crate::http::listener::Stream;
 
 /// A client that sends nothing for this long has received the answer.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -27,8 +26,8 @@ const BUFFER_BYTES: usize = 16 * 1024;
 
 /// A connection that its protocol uses and then gives back by dropping it.
 pub(crate) struct LentStream {
-    stream: Option<Box<dyn Stream>>,
-    returned: Option<oneshot::Sender<Box<dyn Stream>>>,
+    stream: Option<Box<ClientStream>>,
+    returned: Option<oneshot::Sender<Box<ClientStream>>>,
     /// Set whenever something is received from the client.
     pub(crate) has_received: Arc<AtomicBool>,
     /// Whether a flush has ended since the last attempt to write.
@@ -37,7 +36,7 @@ pub(crate) struct LentStream {
 
 impl LentStream {
     /// Lends a connection. It comes back unless the client has closed it.
-    pub(crate) fn new(stream: Box<dyn Stream>) -> (Self, oneshot::Receiver<Box<dyn Stream>>) {
+    pub(crate) fn new(stream: Box<ClientStream>) -> (Self, oneshot::Receiver<Box<ClientStream>>) {
         let (sender, returned) = oneshot::channel();
         let this = Self {
             stream: Some(stream),
@@ -48,7 +47,7 @@ impl LentStream {
         (this, returned)
     }
 
-    fn stream(&mut self) -> io::Result<Pin<&mut Box<dyn Stream>>> {
+    fn stream(&mut self) -> io::Result<Pin<&mut Box<ClientStream>>> {
         self.stream
             .as_mut()
             .map(Pin::new)
@@ -66,7 +65,7 @@ impl Drop for LentStream {
 }
 
 /// Closes a connection once its client has sent everything.
-pub(crate) async fn close(mut stream: Box<dyn Stream>) {
+pub(crate) async fn close(mut stream: Box<ClientStream>) {
     let reading = async {
         if stream.shutdown().await.is_err() {
             return;

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bellwether_delivery::Transport;
 use bellwether_delivery::sockets::{listen, prepare};
+use bellwether_delivery::{ClientStream, Transport};
 use rustls::ServerConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
@@ -122,11 +121,11 @@ impl Listener {
 
 impl AcceptedConnection {
     /// Completes the TLS handshake if required, and returns the stream and how the client is connected.
-    pub(crate) async fn open(self) -> io::Result<(Box<dyn Stream>, Transport)> {
+    pub(crate) async fn open(self) -> io::Result<(ClientStream, Transport)> {
         match self {
             Self::Tcp(stream, _, None) => {
                 prepare(&stream);
-                Ok((Box::new(stream), Transport::Tcp))
+                Ok((ClientStream::tcp(stream), Transport::Tcp))
             }
             Self::Tcp(stream, _, Some(tls)) => Ok((secure(stream, tls, HANDSHAKE_TIMEOUT).await?, Transport::Tls)),
             Self::Team(stream, peer, tls) => {
@@ -139,7 +138,7 @@ impl AcceptedConnection {
             Self::Unix(stream) => {
                 let credentials = stream.peer_cred()?;
                 let (uid, gid) = (credentials.uid(), credentials.gid());
-                Ok((Box::new(stream), Transport::Unix { uid, gid }))
+                Ok((ClientStream::unix(stream), Transport::Unix { uid, gid }))
             }
         }
     }
@@ -156,12 +155,7 @@ impl AcceptedConnection {
     }
 }
 
-async fn secure(stream: TcpStream, tls: TlsAcceptor, within: Duration) -> io::Result<Box<dyn Stream>> {
+async fn secure(stream: TcpStream, tls: TlsAcceptor, within: Duration) -> io::Result<ClientStream> {
     prepare(&stream);
-    Ok(Box::new(tokio::time::timeout(within, tls.accept(stream)).await??))
+    tokio::time::timeout(within, ClientStream::tls(stream, tls)).await?
 }
-
-/// A client connection of any kind.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}

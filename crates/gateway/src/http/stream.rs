@@ -9,13 +9,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::{HeaderName, header};
 use axum::response::{IntoResponse, Response};
 use bellwether_access::Caller;
 use bellwether_delivery::{Refusal, SessionWatch, Turn};
 use bytes::Bytes;
-use futures_core::Stream;
+use hyper::body::{Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::http::client::Client;
@@ -39,7 +39,7 @@ pub(crate) trait Items: Send + Unpin + 'static {
     /// for many parsers of JSON lines, but not for all.
     fn heartbeat(&mut self, out: &mut Output) {
         match out.format {
-            StreamFormat::Sse => out.chunk.extend_from_slice(b":\n\n"),
+            StreamFormat::Sse => out.chunk.tail().extend_from_slice(b":\n\n"),
             _ => self.begin(out),
         }
     }
@@ -55,7 +55,7 @@ pub(crate) trait Items: Send + Unpin + 'static {
 pub(crate) struct Output {
     pub(crate) format: StreamFormat,
     /// The part of the body that is sent next.
-    pub(crate) chunk: Vec<u8>,
+    pub(crate) chunk: bellwether_delivery::Output,
     pub(crate) turn: Turn,
     pub(crate) watch: SessionWatch,
     pub(crate) has_ended: bool,
@@ -64,7 +64,7 @@ pub(crate) struct Output {
 impl Output {
     /// Ends the stream with an error as its last item.
     pub(crate) fn refuse(&mut self, refusal: &Refusal) {
-        self.format.error(refusal, &mut self.chunk);
+        self.format.error(refusal, self.chunk.tail());
         self.has_ended = true;
     }
 }
@@ -80,7 +80,7 @@ pub(crate) struct ItemStream<I> {
 /// Answers with a stream.
 pub(crate) fn respond<I: Items>(items: I, format: StreamFormat, client: &Client) -> Response {
     let content_type = format.content_type();
-    respond_with(content_type, Body::from_stream(ItemStream::new(items, format, client)))
+    respond_with(content_type, Body::new(ItemStream::new(items, format, client)))
 }
 
 /// Answers with a body that is a stream. Proxies must neither cache nor buffer it.
@@ -97,25 +97,25 @@ impl<I: Items> ItemStream<I> {
     pub(crate) fn new(mut items: I, format: StreamFormat, client: &Client) -> Self {
         let mut out = Output {
             format,
-            chunk: Vec::new(),
+            chunk: bellwether_delivery::Output::current(),
             turn: Turn::new(I::TURN_ITEMS),
             watch: SessionWatch::new(client.session().clone()),
             has_ended: false,
         };
         if let StreamFormat::Sse = out.format {
-            out.chunk.extend_from_slice(RETRY);
+            out.chunk.tail().extend_from_slice(RETRY);
         }
         items.begin(&mut out);
         let heartbeat = Box::pin(sleep(HEARTBEAT));
         Self { items, out, heartbeat }
     }
-}
 
-impl<I: Items> Stream for ItemStream<I> {
-    type Item = Result<Bytes, Infallible>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Self { items, out, heartbeat } = &mut *self;
+    /// The next bytes of the body; `None` at its end.
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let Self { items, out, heartbeat } = self;
+        if let Some(rendered) = out.chunk.pop() {
+            return Poll::Ready(Some(rendered));
+        }
         ready!(out.turn.poll_next(context));
         if !out.has_ended {
             match out.watch.poll_denied(context, |caller| items.check_access(caller)) {
@@ -138,6 +138,26 @@ impl<I: Items> Stream for ItemStream<I> {
             let _ = out.turn.poll_next(context);
             return Poll::Pending;
         }
-        Poll::Ready(Some(Ok(std::mem::take(&mut out.chunk).into())))
+        Poll::Ready(out.chunk.pop())
+    }
+}
+
+impl<I: Items> HttpBody for ItemStream<I> {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        self.poll_next(context)
+            .map(|next| next.map(|bytes| Ok(Frame::data(bytes))))
+    }
+
+    /// At least what is rendered already.
+    fn size_hint(&self) -> SizeHint {
+        let mut hint = SizeHint::new();
+        hint.set_lower(self.out.chunk.bytes() as u64);
+        hint
     }
 }

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bellwether::subscriptions::Filter;
-use bellwether::{Delivery, Epoch, Instance, MessageJson, NodeId, Timestamp};
-use bellwether_delivery::{ClientSubscription, Refusal, ResumeToken, notice};
-use bellwether_message::cloud_event::{CloudEvent, SPEC_VERSION};
-use bellwether_message::json::add_cursor;
+use bellwether::{Delivery, Epoch, Instance, NodeId, Timestamp};
+use bellwether_delivery::{
+    ClientSubscription, Inserted, Refusal, ResumeToken, notice, write_cloud_event, write_message,
+};
+use bellwether_message::cloud_event::SPEC_VERSION;
+use bellwether_message::json::{add_cursor, escape_line_ends};
 use serde::Serialize;
 
 /// The format of a stream.
@@ -49,14 +51,18 @@ impl StreamFormat {
         records: Option<&Filter>,
         token: Option<&mut ResumeToken>,
         out: &mut Vec<u8>,
-    ) {
+    ) -> Inserted {
+        let mut inserted = None;
         match (self, delivery) {
             (Self::CloudEvents { .. }, Delivery::Message(envelope)) => {
-                self.item("message", &CloudEvent::new(envelope), out);
+                let start = out.len();
+                inserted = write_cloud_event(envelope, out);
+                escape_line_ends(out, start);
+                out.push(b'\n');
             }
             (_, Delivery::Message(envelope)) => {
                 self.event("message", token, out, |out| {
-                    MessageJson::new(envelope).write(out);
+                    inserted = write_message(envelope, true, out);
                     if let Some(filter) = records.filter(|_| envelope.instance() == Instance::Logging) {
                         // In place of the closing brace.
                         out.pop();
@@ -72,6 +78,7 @@ impl StreamFormat {
                 }
             }
         }
+        inserted
     }
 
     /// Writes the heartbeat of a subscription. In server-sent events it is a comment, unless `is_event`.
@@ -160,22 +167,6 @@ impl StreamFormat {
             });
         }
         out.extend_from_slice(end);
-    }
-}
-
-/// Escapes, in the JSON from `start` on, the characters beyond ASCII at which some readers end a line. JSON has them only
-/// in strings, so its value stays the same.
-fn escape_line_ends(out: &mut Vec<u8>, start: usize) {
-    const ESCAPES: [(&str, &str); 3] = [("\u{85}", r"\u0085"), ("\u{2028}", r"\u2028"), ("\u{2029}", r"\u2029")];
-
-    let beyond_ascii = out.get(start..).filter(|json| !json.is_ascii());
-    let json = beyond_ascii.and_then(|json| str::from_utf8(json).ok());
-    if let Some(json) = json.filter(|json| ESCAPES.iter().any(|(raw, _)| json.contains(raw))) {
-        let escaped = ESCAPES
-            .iter()
-            .fold(json.to_owned(), |json, (raw, escape)| json.replace(raw, escape));
-        out.truncate(start);
-        out.extend_from_slice(escaped.as_bytes());
     }
 }
 

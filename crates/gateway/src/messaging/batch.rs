@@ -134,7 +134,7 @@ impl Items for Batch {
 
     /// Publishes available lines and writes finished answers.
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
-        while out.chunk.len() < CHUNK_BYTES && !out.has_ended && !out.turn.is_over() {
+        while out.chunk.has_room(CHUNK_BYTES) && !out.has_ended && !out.turn.is_over() {
             if let Poll::Ready((label, outcome)) = self.pending.poll_first(context) {
                 self.answer(label, &outcome, out);
                 continue;
@@ -165,7 +165,7 @@ impl Items for Batch {
                 // Pending publishes wake this task.
                 if self.pending.is_empty() {
                     match &self.refusal {
-                        None => out.format.item("done", &Done { done: self.tally }, &mut out.chunk),
+                        None => out.format.item("done", &Done { done: self.tally }, out.chunk.tail()),
                         Some(refusal) => out.refuse(refusal),
                     }
                     out.has_ended = true;
@@ -261,6 +261,6 @@ impl Batch {
             receipt: outcome.as_ref().ok(),
             error: outcome.as_ref().err(),
         };
-        out.format.item("answer", &answer, &mut out.chunk);
+        out.format.item("answer", &answer, out.chunk.tail());
     }
 }

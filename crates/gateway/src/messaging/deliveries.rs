@@ -14,7 +14,7 @@ use crate::http::client::Client;
 use crate::http::stream::{Items, Output};
 use crate::messaging::named_session::NamedSession;
 
-/// A chunk is sent once it has this size, or nothing more is ready. One delivery may exceed the limit.
+/// A chunk is sent once it has this size, or nothing more is ready, or sooner while memory is short. One delivery may exceed the limit.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// The deliveries to one client, until its subscription ends. Dropping them unsubscribes.
@@ -60,17 +60,17 @@ impl Items for Deliveries {
     fn begin(&mut self, out: &mut Output) {
         if let Some(report) = self.answer.take() {
             out.format
-                .notice("subscribed", &report, self.subscription.token(), &mut out.chunk);
+                .notice("subscribed", &report, self.subscription.token(), out.chunk.tail());
         }
     }
 
     fn heartbeat(&mut self, out: &mut Output) {
         out.format
-            .heartbeat(&mut self.subscription, self.shows_heartbeat, &mut out.chunk);
+            .heartbeat(&mut self.subscription, self.shows_heartbeat, out.chunk.tail());
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
-        while out.chunk.len() < self.chunk_bytes && !out.turn.is_over() {
+        while out.chunk.has_room(self.chunk_bytes) && !out.turn.is_over() {
             let session = self.session.as_mut();
             let may_deliver = session.is_none_or(|session| session.poll_ready(context).is_ready());
             let Poll::Ready(event) = self.subscription.poll_event(context, may_deliver) else {
@@ -83,12 +83,12 @@ impl Items for Deliveries {
             match event {
                 SubscriptionEvent::Live(report) => {
                     out.format
-                        .notice("subscribed", &report, self.subscription.token(), &mut out.chunk)
+                        .notice("subscribed", &report, self.subscription.token(), out.chunk.tail())
                 }
                 SubscriptionEvent::Heartbeat => self.heartbeat(out),
                 SubscriptionEvent::Presence(update) => {
                     out.format
-                        .notice(update.kind(), update.by_person(), None, &mut out.chunk)
+                        .notice(update.kind(), update.by_person(), None, out.chunk.tail())
                 }
                 SubscriptionEvent::Delivery(delivery) if out.watch.may_receive(&delivery) => {
                     if let Some(session) = &mut self.session {
@@ -97,14 +97,10 @@ impl Items for Deliveries {
                     if let Delivery::Live(_) = &delivery
                         && let Some(times) = self.times.take()
                     {
-                        out.format.notice("gap_times", times, None, &mut out.chunk);
+                        out.format.notice("gap_times", times, None, out.chunk.tail());
                     }
-                    out.format.delivery(
-                        &delivery,
-                        self.records.as_deref(),
-                        self.subscription.token(),
-                        &mut out.chunk,
-                    );
+                    let (records, token) = (self.records.as_deref(), self.subscription.token());
+                    (out.chunk).add(|chunk| out.format.delivery(&delivery, records, token, chunk));
                 }
                 SubscriptionEvent::Delivery(_) => {}
                 SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => {

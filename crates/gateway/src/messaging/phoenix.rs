@@ -20,4 +20,4 @@ mod polled_socket;
 mod socket;
 
 pub use self::frame::check as check_channel_frame;
-pub(crate) use self::opening::router;
+pub(crate) use self::opening::{CLASSES, router};

@@ -21,7 +21,7 @@ list_routes! {
     /// 200 Presence - the people, sorted by name, with the data of each of their connections; and the first 64 nodes whose
     ///   clients are unknown
     /// Presence = {topic: text (events/board:1), present: {name: text, data: object[]}[], missing: text[]}
-    GET "/v1/presence/{instance}/{*topic}" presence = presence, errors BadInstance BadTopic Stopping;
+    GET "/v1/presence/{instance}/{*topic}" presence = presence, is for_programs for_users, errors BadInstance BadTopic Stopping;
 }
 
 async fn presence(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {

@@ -108,13 +108,13 @@ list_routes! {
     /// CloudEvent = {specversion: '1.0', id: text<256>, source: text<256> (/shop/orders), type: text<128>,
     ///   subject?: text (orders:new), time?: time, datacontenttype? dataschema? data_base64?: text,
     ///   instance?: Instance, data?: any, not data data_base64}
-    POST "/v1/publish/{instance}/{*topic}" publish = publish, needs OfPath, with TRACE RELATIONS ASSURANCE,
+    POST "/v1/publish/{instance}/{*topic}" publish = publish, is for_programs for_users, needs OfPath, with TRACE RELATIONS ASSURANCE,
         errors BadInstance BadTopic ReservedTopic BadContentType BadJson BadField TooManyCalls BadCloudEvent NoRoom TooFewPeers NoResponders
             UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 
     /// The instances in which this client may publish
     /// 200 {instances: Instance[]} - those with a topic that the client may publish to
-    GET "/v1/publish" publish_permissions = permitted, errors BadQuery;
+    GET "/v1/publish" publish_permissions = permitted, is for_programs for_users, errors BadQuery;
 
     /// Publish messages that name their topics
     /// As application/x-ndjson: any number of lines, each a MessageLine. The answer has a line for each, in order, sent
@@ -144,7 +144,7 @@ list_routes! {
     ///   schema_version?: 1..65535, headers?: Headers, reply_to?: text (events/answers:7), wait? confirm?
     ///   confirm_within? first_attempt? ttl? delay?: text, idempotency_key?: text<256> (order-7), deliver_at?: time}
     /// Headers = {*: text|text[]}
-    POST "/v1/publish" publish_body = publish_body, needs Publish, with TRACE ASSURANCE,
+    POST "/v1/publish" publish_body = publish_body, is for_programs for_users, needs Publish, with TRACE ASSURANCE,
         errors BadInstance BadTopic ReservedTopic BadField BadContentType BadJson BadCloudEvent TooManyCalls NoRoom
             TooFewPeers NoResponders UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 }

@@ -36,7 +36,7 @@ list_routes! {
     /// `unsubscribed`, `ended`, `published`, `error` and `pong`. To work on a group, the client sends `work`,
     /// `capacity`, `done`, `retry`, `working` and `give_up`; the node sends `started`, `job` and `answered`.
     /// 101 - the connection is now a WebSocket
-    GET "/v1/socket" socket = socket, errors BadUpgrade;
+    GET "/v1/socket" socket = socket, is staying for_users, errors BadUpgrade;
 }
 
 pub(crate) async fn socket(

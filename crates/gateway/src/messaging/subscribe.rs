@@ -72,7 +72,7 @@ list_routes! {
     ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any, record?: LogRecord}
     /// LogRecord = {text: text, level: Severity|null, program: text|null, time?: time, matched?: text,
     ///   continues?: boolean}
-    GET "/v1/subscribe" subscribe = subscribe,
+    GET "/v1/subscribe" subscribe = subscribe, is staying for_users,
         errors BadInstance BadPattern MissingPattern TooManyPatterns BadToken Stopping;
 }
 

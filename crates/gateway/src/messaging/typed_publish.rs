@@ -54,7 +54,7 @@ list_routes! {
     /// 202 PublishedMessage|PublishedLater - published, but not confirmed as requested; or published later
     /// PublishedMessage = {id topic: text, duplicate?: boolean, confirmed? required?: count,
     ///   peers?: {node outcome: text}[], unreached?: text (c)[], payload: object|any, warning?: text}
-    POST "/v1/messages/{instance}/{tag}" publish_typed = publish, needs OfPath, with TYPED TRACE RELATIONS ASSURANCE,
+    POST "/v1/messages/{instance}/{tag}" publish_typed = publish, is for_programs for_users, needs OfPath, with TYPED TRACE RELATIONS ASSURANCE,
         errors BadInstance UnknownInstance UnknownType BadTopic ReservedTopic NoRoom TooFewPeers NoResponders
             UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 

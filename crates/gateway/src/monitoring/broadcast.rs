@@ -43,14 +43,14 @@ list_routes! {
     /// {helper} Helper - name of the helper
     /// body object
     /// 200 {id: text, duplicate?: boolean}|{disabled: boolean} - the message is published, or the integration is disabled
-    POST "/v1/broadcast/{helper}" broadcast = broadcast, needs OfPath, with KEY,
+    POST "/v1/broadcast/{helper}" broadcast = broadcast, is for_programs, needs OfPath, with KEY,
         errors UnknownHelper BadTopic ReservedTopic Stopping UnknownType UnknownOutcome;
 
     /// Call many integration helpers
     /// body object[]
     /// 200 {success errors: count, disabled?: boolean, failures: {index: count, reason error: text}[]} - the result of
     ///   the calls; each is made independently
-    POST "/v1/broadcast" broadcast_batch = batch, needs Publish, with KEY, errors TooManyCalls;
+    POST "/v1/broadcast" broadcast_batch = batch, is for_programs, needs Publish, with KEY, errors TooManyCalls;
 }
 
 pub(crate) async fn broadcast(

@@ -38,7 +38,7 @@ list_routes! {
     /// 413 application/x-protobuf binary - a Status
     /// 429 application/x-protobuf binary - a Status
     /// 503 application/x-protobuf binary - a Status
-    POST "/v1/logs" export_logs = export, needs OfPath, errors BadQuery BadTopic TooManyCalls Stopping;
+    POST "/v1/logs" export_logs = export, is for_programs, needs OfPath, errors BadQuery BadTopic TooManyCalls Stopping;
 }
 
 async fn export(call: Call, mut headers: HeaderMap, body: Body) -> Response {

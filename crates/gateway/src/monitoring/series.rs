@@ -33,7 +33,7 @@ list_routes! {
     ///   see them or because they are too many, and whether this node has yet to join its mesh
     /// Series = {name component host topic reporting_node unit: text, labels: {*: text}, value: number|null,
     ///   last_report: time|null, min? mean? max?: (number|null)[]}
-    GET "/v1/series" series = list, errors BadQuery NoRoom;
+    GET "/v1/series" series = list, is building(32), errors BadQuery NoRoom;
 }
 
 #[derive(Debug, Deserialize)]

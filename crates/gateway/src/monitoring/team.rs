@@ -17,7 +17,7 @@ use crate::routes::list_routes;
 list_routes! {
     /// Who the client is, and what it may do about alerts
     /// 200 {name: text|null, may_acknowledge may_silence: boolean, expires_at: time|null, team_urls: text[]} - `name` and `expires_at` are null without a verified token. A token that has asked raises no alert before it expires. `team_urls` are those of the running nodes, to which pages link; the list is empty without the right `look`
-    GET "/v1/me" me = me, errors BadQuery;
+    GET "/v1/me" me = me, is for_users, errors BadQuery;
 
     /// The names that are blocked
     /// 200 {name blocked_by: text, blocked_at: time}[] - in alphabetical order

@@ -241,7 +241,7 @@ impl Items for SnapshotStream {
     const TURN_ITEMS: usize = 256;
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
-        while out.chunk.len() < CHUNK_BYTES && !out.turn.is_over() {
+        while out.chunk.has_room(CHUNK_BYTES) && !out.turn.is_over() {
             match Pin::new(&mut self.subscription).poll_next(context) {
                 Poll::Ready(Some(Delivery::Message(envelope))) => {
                     out.turn.count(envelope.payload().len());
@@ -253,7 +253,7 @@ impl Items for SnapshotStream {
                     }
                     if let Some(text) = shown {
                         let write = |chunk: &mut Vec<u8>| chunk.extend_from_slice(text.as_bytes());
-                        out.format.event("snapshot", None, &mut out.chunk, write);
+                        out.format.event("snapshot", None, out.chunk.tail(), write);
                     }
                 }
                 // A lost snapshot does not matter: the next one follows within a second.

@@ -19,14 +19,14 @@ use crate::routes::list_routes;
 list_routes! {
     /// Whether this process answers
     /// 200 text/plain;charset=utf-8 text - it answers
-    GET "/healthz" healthz = healthz;
+    GET "/healthz" healthz = healthz, is open;
 
     /// Whether the node has joined the mesh and is not stopping
     /// ?verbose text<5> - any value adds the result of each check
     /// 200 Readiness - ready
     /// 503 Readiness - not joined yet, without its address, or stopping
     /// Readiness = {ready: boolean, waiting_for?: text, checks?: {name found: text, ok: boolean}[]}
-    GET "/readyz" readyz = readyz;
+    GET "/readyz" readyz = readyz, is open;
 }
 
 /// Answers as long as the process runs.

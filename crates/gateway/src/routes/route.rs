@@ -17,7 +17,8 @@
 //!
 //! A body or response in another format than JSON has its media type before the type. The name before `=` is the id by
 //! which generated clients call the handler. `with` adds the lines of constants that several routes share. `needs`
-//! names the [right](Need) that is checked before the body is read; a handler without it gets no body.
+//! names the [right](Need) that is checked before the body is read; a handler without it gets no body. `is`, directly
+//! after the handler, names its [class](Class) by the methods of that, such as `is for_programs building(8)`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,12 +28,13 @@ use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
-use bellwether::Instance;
+use bellwether::{Instance, Node};
 use bellwether_delivery::{Reason, Refusal};
 use serde_json::{Map, Value, json};
 
-use super::schema;
+use super::{Class, schema};
 use crate::api::Api;
+use crate::http::admission::reserve;
 use crate::http::client::Client;
 
 pub(super) const JSON: &str = "application/json";
@@ -66,6 +68,7 @@ pub(crate) struct Route {
     pub(crate) lines: &'static [&'static str],
     /// Errors besides those that follow from the parameters and the body.
     pub(crate) errors: &'static [Reason],
+    pub(crate) class: Class,
     pub(crate) router: MethodRouter<Api>,
 }
 
@@ -105,6 +108,7 @@ macro_rules! list_routes {
     ($(
         $(#[doc = $line:literal])+
         $method:ident $path:literal $id:ident = $handler:path
+        $(, is $($class:ident $(($mib:literal))?)+)?
         $(, needs $need:ident)? $(, with $($shared:ident)+)? $(, errors $($error:ident)+)?;
     )+) => {
         /// The routes of this module.
@@ -115,6 +119,7 @@ macro_rules! list_routes {
                 id: stringify!($id),
                 lines: &[$($line,)+ $($($shared),+)?],
                 errors: &[$($(bellwether_delivery::Reason::$error),+)?],
+                class: $crate::routes::Class::DEFAULT$($(.$class($($mib)?))+)?,
                 router: axum::routing::on(
                     axum::routing::MethodFilter::$method,
                     $crate::routes::erased($handler, None$(.or(Some($crate::routes::Need::$need)))?),
@@ -138,8 +143,24 @@ pub(crate) fn erased<H: Handler<T, Api>, T: 'static>(handler: H, need: Option<Ne
             Some(Err(refusal)) => return Box::pin(std::future::ready(refusal.into_response())),
             None => *request.body_mut() = Body::empty(),
         }
-        Box::pin(handler.clone().call(request, api))
+        let bytes = Class::noted(&request).building_bytes;
+        let node = (bytes > 0).then(|| api.node.clone());
+        let answering = Box::pin(handler.clone().call(request, api));
+        match node {
+            Some(node) => built(node, bytes, answering),
+            None => answering,
+        }
     }))
+}
+
+/// Builds an answer once there is memory for that.
+fn built(node: Node, bytes: usize, answering: PendingResponse) -> PendingResponse {
+    Box::pin(async move {
+        match reserve(&node, bytes).await {
+            Ok(_reserved) => answering.await,
+            Err(refusal) => refusal.into_response(),
+        }
+    })
 }
 
 impl Handler<(), Api> for Erased {

@@ -60,13 +60,18 @@ async fn probes_and_operators_are_served_beyond_the_limits() {
         ("GET", "/readyz"),
         ("GET", "/metrics"),
         ("GET", "/v1/members"),
-        ("POST", PUBLISH),
+        ("GET", "/v1/streams"),
     ];
     let mut limits = Limits::default();
     limits.connections = 2;
     let access = Access::new(Policy::open().with_limits(limits), None);
     let server = TestServer::adjusted(access, |gateway| gateway.max_idle(2)).await;
-    let publish = async |client: &mut Client| client.post(PUBLISH, "", "x").await;
+    // Any program can call itself the command line.
+    let publish = async |client: &mut Client| {
+        client
+            .send("POST", PUBLISH, &[("user-agent", "bellwether/1.0")], "x")
+            .await
+    };
     let first = server.subscribe("pattern=alerts/*").await;
     let second = server.subscribe("pattern=alerts/*").await;
 
@@ -75,7 +80,7 @@ async fn probes_and_operators_are_served_beyond_the_limits() {
         let answer = publish(client).await;
         answer.expect_error("429 limit_exceeded", "a principal may have 2");
         for (method, path) in OPERATORS {
-            let answer = client.send(method, path, &[("user-agent", "bellwether/1.0")], "").await;
+            let answer = client.send(method, path, &[], "").await;
             assert_eq!(answer.status, 200, "{path}: {answer:?}");
         }
     }
@@ -83,7 +88,7 @@ async fn probes_and_operators_are_served_beyond_the_limits() {
     answer.expect_error("503 too_many_connections", "2 connections are idle");
     for (method, path) in OPERATORS {
         let mut client = server.client().await;
-        let answer = client.send(method, path, &[("user-agent", "bellwether/1.0")], "").await;
+        let answer = client.send(method, path, &[], "").await;
         assert_eq!(answer.status, 200, "{path}: {answer:?}");
     }
 

@@ -120,7 +120,7 @@ fn chunks_at_once(chunks: &[Bytes], read: usize) -> usize {
 /// or while the clients are [swamped](Broker::is_swamped). The broker limits that time.
 pub(crate) async fn wait_for_broker(shared: &Shared, instance: Instance, slot: Option<SourceSlot>) {
     let broker = &shared.broker;
-    while broker.holds_back_much(instance, slot) || broker.is_swamped(instance, || shared.started.elapsed()) {
+    while broker.holds_back_much(instance, slot) || broker.is_swamped(instance) {
         tokio::time::sleep(CAPACITY_POLL).await;
     }
 }

@@ -28,8 +28,13 @@ use crate::shared::Shared;
 
 /// Maximum number of replays that one connection carries at once. Further replays wait for their turn.
 pub(crate) const MAX_REPLAYS: usize = 16;
+/// An answer that waits for its subscriber fills the window of its stream. If the pool for clients has no room for that, the answer
+/// takes this many turns, so that a connection has two such windows at most.
+const HEAVY_TURNS: u32 = 6;
 /// Parts of an answer, of one packet each, that are read ahead of the subscriber.
 const PARTS: usize = 16;
+/// A part that completes more than this waits until the subscriber has taken all others.
+const SMALL_PART_BYTES: usize = 8 * 1024;
 
 /// The answer of one source, which is read in the background. Dropping it ends the replay.
 pub(crate) type Replay = mpsc::Receiver<Result<Part, ReplayError>>;
@@ -86,6 +91,7 @@ pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayR
             replays,
             feed: None,
             copied_until: None,
+            turns: 1,
             parts: &sender,
         };
         let read = tokio::select! {

@@ -231,21 +231,34 @@ impl Subscription {
         }
     }
 
-    /// Appends the next delivery to `out`, with all further deliveries that were read from the buffer together: a call
-    /// for each would cost far more. False after the last one.
+    /// Appends the next deliveries to `out`, at most up to the one that reaches `max_bytes`: a call for each would cost far
+    /// more. False after the last one.
     #[doc(hidden)]
-    pub fn poll_many(&mut self, context: &mut Context<'_>, out: &mut VecDeque<Delivery>) -> Poll<bool> {
-        let Some(first) = std::task::ready!(self.poll(context)) else {
-            return Poll::Ready(false);
+    pub fn poll_many(
+        &mut self,
+        context: &mut Context<'_>,
+        max_bytes: usize,
+        out: &mut VecDeque<Delivery>,
+    ) -> Poll<bool> {
+        let (before, is_plain) = (out.len(), self.is_plain());
+        let polled = match &mut self.state {
+            State::Live(subscription) if is_plain => subscription.poll_many(context, max_bytes, out),
+            _ => self
+                .poll_selected(context)
+                .map(|next| next.map(|next| out.push_back(next)).is_some()),
         };
-        let following = out.len() + 1;
-        let is_plain = self.is_plain();
-        match &mut self.state {
-            State::Live(subscription) if is_plain => subscription.append_ready(first, out),
-            _ => out.push_back(first),
+        out.range(before..).for_each(|delivery| self.observe(delivery));
+        polled
+    }
+
+    /// Whether a replay holds memory until its deliveries are taken.
+    #[doc(hidden)]
+    pub fn is_replaying(&self) -> bool {
+        match &self.state {
+            State::Replaying(_) => true,
+            State::LiveOnSome(some) => !some.replay.is_empty(),
+            State::Live(_) | State::Ended => false,
         }
-        out.range(following..).for_each(|delivery| self.observe(delivery));
-        Poll::Ready(true)
     }
 
     /// Number of deliveries that are ready; some of them may be left out by a [selection](MessageSelection). 0 during a

@@ -200,6 +200,7 @@ impl BatchBuilder {
             records,
             topic_starts,
             allocated,
+            verbatim: Default::default(),
         })))
     }
 

@@ -21,7 +21,7 @@ impl JsonWriter<'_> {
 
     /// Appends a string.
     pub fn string(&mut self, text: &str) -> &mut Self {
-        match has_byte(text, |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\')) {
+        match needs_escapes(text) {
             true => self.value(text),
             false => self.raw("\"").raw(text).raw("\""),
         }
@@ -65,6 +65,11 @@ impl JsonWriter<'_> {
         serde_json::to_writer(&mut *self.0, value).expect("such a value has a JSON form");
         self
     }
+}
+
+/// Whether a JSON string cannot have `text` as it is.
+pub(super) fn needs_escapes(text: &str) -> bool {
+    has_byte(text, |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\'))
 }
 
 /// Whether `text` contains such a byte. Checks every byte instead of ending at the first one found: the compiler turns

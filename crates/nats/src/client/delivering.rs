@@ -4,6 +4,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bellwether::{Delivery, GapCause};
+use bellwether_delivery::Inserted;
 
 use super::Client;
 use crate::fault::{Fault, Quoted};
@@ -41,7 +42,7 @@ impl Client {
 
     /// Whether so much output is pending that the socket should have its turn before more deliveries are taken.
     pub(crate) fn has_enough(&self) -> bool {
-        self.output.bytes() >= ROUND_BYTES
+        !self.output.has_room(ROUND_BYTES)
     }
 
     /// Moves deliveries from the subscriptions to the output buffer, up to a bound. Returns whether there were any.
@@ -55,7 +56,7 @@ impl Client {
         {
             self.finish_subscription(number);
         }
-        let until = self.output.bytes() + ROUND_BYTES;
+        let until = self.output.bytes() + self.output.place().batch_bytes(ROUND_BYTES);
         let mut has_taken = false;
         while self.output.bytes() < until && !self.turn.is_over() {
             match self.take_deliveries() {
@@ -91,14 +92,15 @@ impl Client {
         if self.output.is_empty() {
             self.progress_at = self.server.now();
         }
-        let until = self.output.bytes() + TURN_BYTES;
+        let until = self.output.bytes() + self.output.place().batch_bytes(TURN_BYTES);
         let Subscriptions { entries, parts, .. } = &mut self.subscriptions;
         let (key, taken) = parts.next(|part, context| {
             let Some(entry) = entries.get_mut(&part.entry) else {
                 return Poll::Pending;
             };
-            while !self.turn.is_over() && self.output.bytes() < until {
-                let Some((delivery, destination)) = ready!(part.poll_next(context)) else {
+            while part.has_taken() || (!self.turn.is_over() && self.output.bytes() < until) {
+                let max_bytes = until.saturating_sub(self.output.bytes());
+                let Some((delivery, destination)) = ready!(part.poll_next(context, max_bytes)) else {
                     return Poll::Ready(Ok(Taken::All));
                 };
                 let is_written = match delivery {
@@ -153,7 +155,11 @@ impl Client {
     }
 
     /// Writes something for a subscription, which counts it as a message.
-    pub(super) fn write_to(&mut self, number: u64, write: impl FnOnce(&mut MessageEncoder, &[u8], &mut Vec<u8>)) {
+    pub(super) fn write_to(
+        &mut self,
+        number: u64,
+        write: impl FnOnce(&mut MessageEncoder, &[u8], &mut Vec<u8>) -> Inserted,
+    ) {
         let Some(entry) = self.subscriptions.entry(number) else {
             return;
         };

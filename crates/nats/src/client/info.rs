@@ -69,12 +69,11 @@ impl Client {
             connect_urls: &urls,
             ldm: self.is_draining,
         };
-        self.output.add(|out| {
-            out.extend_from_slice(b"INFO ");
-            // Cannot fail: it writes text and numbers to memory.
-            let _ = serde_json::to_writer(&mut *out, &info);
-            out.extend_from_slice(b"\r\n");
-        });
+        let out = self.output.tail();
+        out.extend_from_slice(b"INFO ");
+        // Cannot fail: it writes text and numbers to memory.
+        let _ = serde_json::to_writer(&mut *out, &info);
+        out.extend_from_slice(b"\r\n");
         self.announced_payload = self.announced_payload.max(self.max_payload);
     }
 

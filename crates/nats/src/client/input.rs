@@ -177,7 +177,7 @@ impl Client {
     /// The operation was carried out: sends `+OK` if the client wants it.
     pub(super) fn acknowledge(&mut self) -> Outcome {
         if self.options.verbose {
-            self.output.add(|out| out.extend_from_slice(b"+OK\r\n"));
+            self.output.tail().extend_from_slice(b"+OK\r\n");
         }
         Outcome::Done
     }
@@ -257,9 +257,7 @@ mod tests {
         for _ in 0..OPERATIONS {
             let is_done = client.poll_input(&mut context, &mut input).is_ready();
             assert!(client.output.bytes() <= 1000 + "+OK\r\n".len());
-            let written = client.output().len();
-            answers += written / "+OK\r\n".len();
-            client.on_written(written);
+            answers += client.output.pop().unwrap_or_default().len() / "+OK\r\n".len();
             if is_done {
                 break;
             }

@@ -354,7 +354,7 @@ impl Client {
         }
         let choice = self.header_choice();
         self.write_to(number, |encoder, sid, out| {
-            encoder.write_of_stream(&message, sid, choice, out);
+            encoder.write_of_stream(&message, sid, choice, out)
         });
     }
 
@@ -412,6 +412,7 @@ impl Client {
         let headers = Some(headers).filter(|headers| !headers.is_empty());
         self.write_to(number, |encoder, sid, out| {
             encoder.write_control((subject, sid, reply), headers, payload, out);
+            None
         });
     }
 }

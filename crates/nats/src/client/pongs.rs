@@ -80,7 +80,7 @@ impl Client {
                 break;
             }
             self.pings.pop_front();
-            self.output.add(|out| out.extend_from_slice(b"PONG\r\n"));
+            self.output.tail().extend_from_slice(b"PONG\r\n");
             if self.has_connected && !std::mem::replace(&mut self.has_had_pong, true) && self.must_resend_info {
                 self.on_info_changed();
             }

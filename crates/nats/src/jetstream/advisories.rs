@@ -164,7 +164,7 @@ pub(super) async fn advise_max_deliveries(server: &ServerContext) {
         drop(before);
         loop {
             let received = poll_fn(|context| {
-                subscriptions.retain(|_, it| it.poll_many(context, &mut letters) != Poll::Ready(false));
+                subscriptions.retain(|_, it| it.poll_many(context, usize::MAX, &mut letters) != Poll::Ready(false));
                 if letters.is_empty() {
                     Poll::Pending
                 } else {

@@ -122,10 +122,13 @@ impl Call {
 
     /// Headers and payload of the response. If there are several, all of them go `to` the client as frames.
     pub(crate) async fn answer(mut self, to: String, outbox: Outbox) -> Option<(String, Vec<u8>)> {
-        // Most kinds of requests read a message, if only for its time.
-        let _room = outbox.room_for_message(tree::size(&self.payload)).await;
+        let (kind, request_bytes) = (self.request.kind, tree::size(&self.payload));
+        // Only gets wait for the pool. Other requests must not be overtaken by later appends.
+        let _room = match kind {
+            Kind::DirectGet | Kind::MessageGet => outbox.room_for_message(request_bytes).await,
+            _ => outbox.room_for_request(request_bytes).await,
+        };
         self.until = Instant::now() + READ_WITHIN;
-        let kind = self.request.kind;
         let answered = match kind {
             _ if let Err(err) = self.look_for_stream().await.and_then(|()| self.check_rights()) => Err(err),
             Kind::DirectGet => match self.stream() {

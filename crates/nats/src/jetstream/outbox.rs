@@ -1,42 +1,34 @@
 //! The way from the requests and consumers of a client to its connection, and the memory that they may take together.
 //!
-//! A message is read, waits as a frame, and is written. Each of the first two steps has a budget in bytes, and waits for
-//! room in the next step. So a client that reads nothing holds at most `queued_bytes`, however much it has asked for.
-//! Pages and frames also count towards the node's budget for clients. While that is used up, messages go one by one.
+//! A message is read, waits as a frame, and is written. Before it is read, it has room within the client's `queued_bytes`, and in
+//! the node's pool. While the pool is not ample, messages go one by one.
 
 use std::sync::Arc;
 
-use bellwether::Holding;
 use bellwether::streams::Page;
-use bellwether_delivery::read_ahead;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use bellwether::{MemoryPool, Reservation};
+use bellwether_delivery::{PAGE_BYTES, Place};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::jetstream::frames::Frame;
 
 /// Frames on the way to the connection. When full, their senders wait.
 const MAX_FRAMES: usize = 256;
-/// Frames up to this size do not count towards the budget for clients.
-const FREE_FRAME_BYTES: usize = 512;
-/// Frames up to this size are only bounded by their number.
-const SMALL_FRAME_BYTES: usize = 16 * 1024;
-/// Size of the larger frames together. One frame may exceed it.
-const LARGE_FRAMES_BYTES: usize = 4 * 1024 * 1024;
+/// A larger frame waits until the connection has taken all others.
+const SMALL_FRAME_BYTES: usize = 32 * 1024;
 /// What `queued_bytes` leaves for reads is at least this.
 const MIN_READS_BYTES: usize = 16 * 1024 * 1024;
-/// A page of a stream ends with the message that reaches this size.
-const PAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Memory of a message beside its payload: at most, and usually.
 const HEAD_BYTES: usize = 8 * 1024;
 const USUAL_HEAD_BYTES: usize = 1024;
 
-/// Bytes of a budget. Dropping it gives them back.
-pub(crate) type Reserved = Option<OwnedSemaphorePermit>;
-
 /// The end of the tasks. Clones share the budgets.
 #[derive(Clone)]
 pub(crate) struct Outbox {
-    frames: mpsc::Sender<(Frame, Reserved, Option<Holding>)>,
-    large_frames: Arc<Semaphore>,
+    frames: mpsc::Sender<(Frame, Reservation)>,
+    pool: Arc<MemoryPool>,
+    /// One read of a client at a time waits for the pool, so that clients take turns.
+    turn: Arc<Mutex<()>>,
     reads: Arc<Semaphore>,
     /// Size of the budget for reads.
     reads_bytes: usize,
@@ -45,22 +37,24 @@ pub(crate) struct Outbox {
 }
 
 /// The end of the connection.
-pub(crate) struct Frames(mpsc::Receiver<(Frame, Reserved, Option<Holding>)>);
+pub(crate) struct Frames(mpsc::Receiver<(Frame, Reservation)>);
 
-/// Room for one read of a stream.
+/// Room for one read of a stream, in the budget of the client and in the pool.
 pub(crate) struct Room {
-    reserved: Reserved,
-    holding: Option<Holding>,
+    of_client: Option<OwnedSemaphorePermit>,
+    of_pool: Reservation,
     /// Otherwise it is for one message.
     pub(crate) is_for_page: bool,
 }
 
 impl Outbox {
+    /// For the connection of the present task.
     pub(crate) fn new() -> (Self, Frames) {
         let (frames, receiver) = mpsc::channel(MAX_FRAMES);
         let this = Self {
             frames,
-            large_frames: Arc::new(Semaphore::new(LARGE_FRAMES_BYTES)),
+            pool: Place::current().pool().clone(),
+            turn: Arc::default(),
             reads: Arc::new(Semaphore::new(0)),
             reads_bytes: 0,
             message_bytes: 0,
@@ -70,8 +64,7 @@ impl Outbox {
 
     /// The outbox for a new task, with the limits that apply now. After a change, earlier tasks keep the earlier budget.
     pub(crate) fn within(&mut self, queued_bytes: usize, payload_bytes: usize) -> Self {
-        let of_frames = LARGE_FRAMES_BYTES + MAX_FRAMES * SMALL_FRAME_BYTES;
-        let reads_bytes = queued_bytes.saturating_sub(of_frames);
+        let reads_bytes = queued_bytes.saturating_sub(MAX_FRAMES * SMALL_FRAME_BYTES);
         let reads_bytes = reads_bytes.clamp(MIN_READS_BYTES, Semaphore::MAX_PERMITS);
         if reads_bytes != self.reads_bytes {
             (self.reads, self.reads_bytes) = (Arc::new(Semaphore::new(reads_bytes)), reads_bytes);
@@ -87,39 +80,48 @@ impl Outbox {
 
     /// Sends a frame of this size, which is only made once it has room. So a payload does not wait beside its copy.
     pub(crate) async fn send_made(&self, bytes: usize, make: impl FnOnce() -> Frame) -> bool {
-        let reserved = match bytes {
-            ..=SMALL_FRAME_BYTES => None,
-            bytes => reserve(&self.large_frames, bytes.min(LARGE_FRAMES_BYTES)).await,
+        let may_join_others = bytes <= SMALL_FRAME_BYTES && self.pool.is_ample();
+        let places = self.frames.reserve_many(if may_join_others { 1 } else { MAX_FRAMES });
+        let Some(place) = places.await.ok().and_then(|mut places| places.next()) else {
+            return false;
         };
-        let holding = (bytes > FREE_FRAME_BYTES).then(|| read_ahead(bytes)).flatten();
-        if holding.as_ref().is_some_and(Holding::is_full) {
-            // Until the connection has taken all other frames.
-            drop(self.frames.reserve_many(MAX_FRAMES).await);
-        }
-        self.frames.send((make(), reserved, holding)).await.is_ok()
+        let reserved = self.pool.count(bytes + USUAL_HEAD_BYTES);
+        place.send((make(), reserved));
+        true
     }
 
-    /// Waits for room for one message, or for a request whose parsed JSON takes `request_bytes`.
-    pub(crate) async fn room_for_message(&self, request_bytes: usize) -> Room {
+    /// Waits for room for a request whose parsed JSON takes `request_bytes`. It may read a message, but keeps none.
+    pub(crate) async fn room_for_request(&self, request_bytes: usize) -> Room {
         let bytes = self.message_bytes.max(request_bytes).min(self.reads_bytes / 2);
+        let reserving = self
+            .reads
+            .clone()
+            .acquire_many_owned(bytes.try_into().unwrap_or(u32::MAX));
         Room {
-            reserved: reserve(&self.reads, bytes).await,
-            holding: read_ahead(0),
+            // No budget is ever closed.
+            of_client: reserving.await.ok(),
+            of_pool: self.pool.count(0),
             is_for_page: false,
         }
     }
 
+    /// Like [`room_for_request`](Self::room_for_request), for a message that goes to the client.
+    pub(crate) async fn room_for_message(&self, request_bytes: usize) -> Room {
+        let mut room = self.room_for_request(request_bytes).await;
+        let _turn = self.turn.lock().await;
+        room.of_pool = self.pool.reserve(self.message_bytes).await;
+        room
+    }
+
     /// Room for a page, if there is some now. Consumers keep their pages until the client asks for the messages, which may be
-    /// never. So pages leave half of the budget to single messages, which are read only when they can be sent.
+    /// never. So pages leave half of the client's budget to single messages, which are read only when they can be sent.
     pub(crate) fn room_for_page(&self) -> Option<Room> {
-        let bytes = PAGE_BYTES + self.message_bytes;
-        let is_free = self.reads.available_permits() >= bytes + self.reads_bytes / 2;
-        let holding = read_ahead(bytes);
-        let is_free = is_free && !holding.as_ref().is_some_and(Holding::is_full);
+        let (bytes, mut of_pool) = (PAGE_BYTES + self.message_bytes, self.pool.count(0));
+        let is_free = self.reads.available_permits() >= bytes + self.reads_bytes / 2 && of_pool.try_grow_to(bytes);
         let bytes = u32::try_from(bytes).ok().filter(|_| is_free)?;
         Some(Room {
-            reserved: Some(self.reads.clone().try_acquire_many_owned(bytes).ok()?),
-            holding,
+            of_client: Some(self.reads.clone().try_acquire_many_owned(bytes).ok()?),
+            of_pool,
             is_for_page: true,
         })
     }
@@ -142,15 +144,9 @@ impl Room {
         let needed: usize = messages
             .map(|message| message.envelope.payload().len() + USUAL_HEAD_BYTES)
             .sum();
-        self.holding.iter_mut().for_each(|holding| holding.set(needed));
-        if let Some(reserved) = &mut self.reserved {
+        self.of_pool.set(needed);
+        if let Some(reserved) = &mut self.of_client {
             drop(reserved.split(reserved.num_permits().saturating_sub(needed)));
         }
     }
-}
-
-async fn reserve(budget: &Arc<Semaphore>, bytes: usize) -> Reserved {
-    let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-    // No budget is ever closed.
-    budget.clone().acquire_many_owned(bytes).await.ok()
 }

@@ -32,11 +32,15 @@ impl Part {
     }
 
     /// The next delivery, which stays until it is [removed](Self::remove_next), and the destination of messages. `None`
-    /// after the last one.
-    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<(&Delivery, &mut Destination)>> {
+    /// after the last one. It takes about `max_bytes` from the subscription at a time.
+    pub(crate) fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+        max_bytes: usize,
+    ) -> Poll<Option<(&Delivery, &mut Destination)>> {
         if self.taken.is_empty() {
             let polled = match &mut self.live {
-                Some(subscription) => subscription.poll_many(context, &mut self.taken),
+                Some(subscription) => subscription.poll_many(context, max_bytes, &mut self.taken),
                 None => Poll::Ready(false),
             };
             if self.taken.is_empty() {
@@ -47,6 +51,11 @@ impl Part {
             }
         }
         Poll::Ready(self.taken.front().zip(Some(&mut self.destination)))
+    }
+
+    /// Whether deliveries have left the buffer of the subscription. They count nowhere until they are in the output.
+    pub(crate) fn has_taken(&self) -> bool {
+        self.live.is_some() && !self.taken.is_empty()
     }
 
     /// Removes the delivery that [`poll_next`](Self::poll_next) has returned.

@@ -15,8 +15,10 @@ use crate::node::Node;
 /// The default budget is this part of the memory that the node may use, up to [`MAX_DEFAULT_BYTES`].
 const BUDGET_PARTS: u64 = 5;
 const MAX_DEFAULT_BYTES: u64 = 200 << 20;
-/// Connections themselves may take two fifths of that memory, each counted with what an idle WebSocket takes.
+/// What a connection takes outside the budget: 20 KiB with TLS, and its output in the kernel.
 const CONNECTION_BYTES: u64 = 36 * 1024;
+/// The program and all backlogs, with default settings.
+const OWN_BYTES: u64 = 320 << 20;
 
 impl Node {
     /// The budget for all that the node holds for its clients.
@@ -25,10 +27,13 @@ impl Node {
         self.broker().client_memory()
     }
 
-    /// The number of connections for which the node has memory.
+    /// The number of connections for which the node has memory: what the budget and the node itself leave, but at least two
+    /// fifths of all.
     #[doc(hidden)]
     pub fn max_connections(&self) -> usize {
-        usable_memory().map_or(usize::MAX, |bytes| to_usize(bytes / 5 * 2 / CONNECTION_BYTES))
+        let others = OWN_BYTES + self.client_memory().limit() as u64;
+        let of_connections = |all: u64| all.saturating_sub(others).max(all / 5 * 2);
+        usable_memory().map_or(usize::MAX, |all| to_usize(of_connections(all) / CONNECTION_BYTES))
     }
 
     pub(crate) fn set_client_memory(&self, config: &Config) {

@@ -75,16 +75,6 @@ impl StreamReader {
         }
     }
 
-    /// Size of the messages that are read from the disk, and not yet returned.
-    #[doc(hidden)]
-    pub fn unreturned_bytes(&self) -> usize {
-        let size = |item: &StreamItem| match item {
-            StreamItem::Message(message) => message.envelope.cost(),
-            _ => 0,
-        };
-        self.ready.iter().map(size).sum()
-    }
-
     /// Waits for the next message, and passes over those that are removed: [`next_item`](Self::next_item) also tells of
     /// these. `None` once the stream is deleted or this node stops. Cancel safe.
     ///

@@ -2,18 +2,16 @@
 
 mod confirming;
 mod in_memory;
-mod memory;
 mod reading;
 mod takers;
 mod workers;
 
 use std::io;
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_broker::{Broker, TopicWatch};
+use bellwether_broker::{Broker, Reservation, TopicWatch};
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
 use bellwether_streams::{NodeStreams, StreamFeed, StreamId, StreamWatch};
@@ -22,7 +20,6 @@ use tokio::time::{Instant, timeout_at};
 
 pub(super) use self::confirming::CONFIRM;
 use self::confirming::Confirming;
-use self::memory::GroupMemory;
 use self::reading::Rest;
 pub(super) use self::reading::Task;
 use self::takers::TakerLink;
@@ -70,8 +67,6 @@ pub(super) struct Surroundings {
     /// Notified when a group is added or removed, gets its first worker or loses its last.
     pub(super) changes: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<Disk>,
-    /// Bytes of the messages that all groups have in memory.
-    pub(super) bytes: Arc<AtomicUsize>,
     pub(super) streams: Arc<NodeStreams>,
     pub(super) steps: Arc<dyn Steps>,
     pub(super) select: fn(&GroupSettings) -> Selection,
@@ -86,7 +81,7 @@ impl Surroundings {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) dispatcher: Dispatcher,
-    memory: GroupMemory,
+    memory: Reservation,
     pub(super) pool: Pool,
     /// The place from which the group's task has to read, and whether finished messages stay finished.
     start: Option<(Start, bool)>,
@@ -164,7 +159,7 @@ impl Group {
         dispatcher.rewind(start);
         let state = State {
             dispatcher,
-            memory: GroupMemory::new(node.bytes.clone(), node.broker.client_memory().clone()),
+            memory: node.broker.client_memory().jobs.count(0),
             pool: Pool::default(),
             start: Some((start, false)),
             next: Place::FIRST,

@@ -100,7 +100,6 @@ impl Groups {
             origins: mesh.map(|mesh| Arc::new(Origins::new(mesh.clone()))),
             changes: Arc::new(watch::Sender::new(())),
             disk: Arc::new(disk),
-            bytes: Arc::default(),
             streams: messages.streams,
             steps: messages.steps,
             select: messages.select,

@@ -77,25 +77,39 @@ fn a_large_payload_counts_once_however_many_wait_for_it() {
     }
 }
 
-/// The task of a connection, which reads when it is polled. `has_output` is whether its socket takes nothing more afterwards.
+/// The task of a connection. If it has credit and room, it reads when it is polled.
 struct Connection {
     task: Pin<Box<dyn Future<Output = ()>>>,
+    reads: Rc<Cell<bool>>,
     /// The numbers of messages, and of those in gaps.
     counts: Rc<Cell<(u64, u64)>>,
+    waker: Rc<Cell<Option<Waker>>>,
 }
 
 impl Connection {
-    fn new(mut subscription: Subscription, has_output: bool) -> Self {
-        let counts = Rc::new(Cell::new((0, 0)));
-        let total = counts.clone();
-        let reading = std::future::poll_fn(move |_| {
-            let (before, now) = (total.get(), read_all(&mut subscription));
-            total.set((before.0 + now.0, before.1 + now.1));
+    /// It is served once, so it waits for messages.
+    fn new(broker: &Broker, user: usize, reads_on: bool) -> Self {
+        let (counts, reads) = (Rc::new(Cell::new((0, 0))), Rc::new(Cell::new(true)));
+        let (mut subscription, waker) = (phone(broker, Events, user), Rc::<Cell<_>>::default());
+        let (total, may_read, own_waker) = (counts.clone(), reads.clone(), waker.clone());
+        let reading = std::future::poll_fn(move |context| {
+            own_waker.set(Some(context.waker().clone()));
+            if may_read.get() {
+                let (before, now) = (total.get(), read_all(&mut subscription));
+                total.set((before.0 + now.0, before.1 + now.1));
+                assert!(subscription.poll_many(context, 1, &mut Default::default()).is_pending());
+            }
             Poll::Pending
         });
-        let task = Box::pin(ClientTask::run(reading, move || has_output));
-        let mut this = Self { task, counts };
+        let task = Box::pin(ClientTask::run(broker.client_memory().clone(), reading));
+        let mut this = Self {
+            task,
+            reads,
+            counts,
+            waker,
+        };
         this.serve();
+        this.reads.set(reads_on);
         this
     }
 
@@ -103,51 +117,89 @@ impl Connection {
         assert!((self.task.as_mut().poll(&mut Context::from_waker(Waker::noop()))).is_pending());
         self.counts.get()
     }
+
+    fn catch_up(&mut self) -> (u64, u64) {
+        self.reads.set(true);
+        self.serve()
+    }
 }
 
 #[test]
-fn a_client_that_waits_for_the_node_loses_after_those_whose_sockets_are_full() {
+fn a_client_that_waits_for_the_node_loses_after_those_that_do_not_read() {
     let broker = with_budget(16 * MIB);
-    let mut phones = Vec::from_iter((0..20).map(|user| Connection::new(phone(&broker, Events, user), user > 0)));
+    let mut phones = Vec::from_iter((0..20).map(|user| Connection::new(&broker, user, user == 0)));
     for user in 0..20 {
         let draft = samples::draft(&format!("user:{user}"), &vec![0; MIB]);
         broker.publish(Events, &draft).unwrap();
-        broker.tick(Duration::from_secs(user));
+        phones[1..].iter_mut().for_each(|phone| _ = phone.serve());
     }
-    assert_eq!([0, 1, 19].map(|user| phones[user].serve()), [(1, 0), (0, 1), (1, 0)]);
+    assert_eq!([0, 1, 19].map(|user| phones[user].catch_up()), [(1, 0), (0, 1), (1, 0)]);
 }
 
 #[test]
 fn a_burst_waits_for_the_node_to_serve_its_clients_but_not_for_those_that_stall() {
     for (readers, waits) in [(1, false), (100, true)] {
         let broker = with_budget(8 * MIB);
-        let connect = |user| Connection::new(phone(&broker, Events, user), user >= readers);
-        let mut phones = Vec::from_iter((0..200).map(connect));
-        let mut now = Duration::ZERO;
+        let mut phones = Vec::from_iter((0..200).map(|user| Connection::new(&broker, user, user < readers)));
+        let mut has_waited = false;
         for _ in 0..5_000 {
-            // The node serves its clients only while the source waits.
-            while broker.is_swamped(Events, || now) {
+            // The node serves the readers only while the source waits.
+            while broker.is_swamped(Events) {
                 phones[..readers].iter_mut().for_each(|phone| _ = phone.serve());
-                now += Duration::from_millis(100);
+                has_waited = true;
             }
             broker.publish(Events, &samples::draft("ticker", &[0; 20])).unwrap();
+            phones[readers..].iter_mut().for_each(|phone| _ = phone.serve());
         }
         assert!(phones[..readers].iter_mut().all(|phone| phone.serve() == (5_000, 0)));
-        assert!(phones[readers..].iter_mut().any(|phone| phone.serve().1 > 0));
-        assert_eq!(!now.is_zero(), waits);
+        assert!(phones[readers..].iter_mut().any(|phone| phone.catch_up().1 > 0));
+        assert_eq!(has_waited, waits);
     }
+}
+
+#[test]
+fn a_busy_connection_without_credit_holds_up_no_source_and_loses_first() {
+    let broker = with_budget(4 * MIB);
+    let mut phones = Vec::from_iter((0..101).map(|user| Connection::new(&broker, user, user == 0)));
+    for _ in 0..5_000 {
+        broker.publish(Events, &samples::draft("ticker", &[0; 20])).unwrap();
+        for phone in &mut phones[1..] {
+            phone.serve();
+            phone.waker.take().unwrap().wake();
+        }
+        assert!(!broker.is_swamped(Events));
+    }
+    assert_eq!(phones[0].serve(), (5_000, 0));
+    assert!(phones[1..].iter_mut().any(|phone| phone.catch_up().1 > 0));
+}
+
+#[test]
+fn buffers_count_for_nothing_once_they_are_read_or_gone() {
+    let broker = with_budget(64 * MIB);
+    let mut phones = Vec::from_iter((0..3).map(|user| phone(&broker, Events, user)));
+    // Each phone has few of these messages, and copies them.
+    for number in 0..30_000 {
+        let draft = samples::draft(&format!("user:{}", number % 100), &[0; 200]);
+        broker.publish(Events, &draft).unwrap();
+    }
+    let unread = &broker.client_memory().unread[Events.index()];
+    assert!((900 * 200..4 * MIB).contains(&unread.used()), "{}", unread.used());
+    assert_eq!(read_all(&mut phones[0]), (300, 0));
+    phones[1].stop_reading();
+    phones.pop();
+    assert_eq!(unread.used(), 0);
 }
 
 #[test]
 fn sources_stop_waiting_for_clients_that_are_never_served() {
     let broker = with_budget(4 * MIB);
-    let _phones = Vec::from_iter((0..100).map(|user| Connection::new(phone(&broker, Events, user), false)));
-    while !broker.is_swamped(Events, || Duration::ZERO) {
+    let _phones = Vec::from_iter((0..100).map(|user| Connection::new(&broker, user, true)));
+    while !broker.is_swamped(Events) {
         broker.publish(Events, &samples::draft("ticker", &[0; 20])).unwrap();
     }
     let waits_after = |now: &Duration| {
         broker.tick(*now);
-        broker.is_swamped(Events, || *now)
+        broker.is_swamped(Events)
     };
     assert_eq!((1..100).map(Duration::from_secs).take_while(waits_after).count(), 19);
 }

@@ -64,7 +64,7 @@ list_routes! {
     /// StreamEvent = exactly {event? text? payload_base64? content_type? originating_node? correlation_id?
     ///   causation_id?: text, payload?: any, schema_version?: 1..65535, headers?: Headers,
     ///   reply_to?: text (events/answers:7)}
-    POST "/v1/append/{stream}/{*topic}" append = append, needs OfPath, with STREAM_NAME TRACE RELATIONS,
+    POST "/v1/append/{stream}/{*topic}" append = append, is for_programs, needs OfPath, with STREAM_NAME TRACE RELATIONS,
         errors UnknownStream HomeAway StreamLost BadTopic ReservedTopic BadContentType BadCloudEvent TooManyCalls WrongVersion
             StreamFull StreamConflict TooFewCopies UnknownOutcome NotStored StorageFailed SchemaMismatch UnknownVersion Stopping;
 }

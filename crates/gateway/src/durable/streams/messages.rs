@@ -8,12 +8,13 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::messages::MessageJson;
 use bellwether::streams::{
-    Lineage, MAX_STREAM_PATTERNS, Page, ReadStream, StreamError, StreamInfo, StreamItem, StreamMessage, StreamReader,
-    Streams,
+    Lineage, MAX_STREAM_PATTERNS, Page, ReadStream, StreamError, StreamInfo, StreamMessage, StreamReader, Streams,
 };
-use bellwether::{Node, Pattern};
+use bellwether::{Node, Pattern, Reservation};
 use bellwether_access::{Caller, Permit};
-use bellwether_delivery::{Changes, Charge, Reason, Refusal, may_receive_all, may_receive_stored};
+use bellwether_delivery::{
+    Changes, PAGE_BYTES, Reason, Refusal, max_payload_bytes, may_receive_all, may_receive_stored,
+};
 use bellwether_message::json::JsonWriter;
 use serde::Serialize;
 use serde_json::json;
@@ -59,7 +60,7 @@ list_routes! {
     /// 200 application/x-ndjson text - lines
     /// 200 text/event-stream text - server-sent events
     /// StreamMessage = {number version: count, message: Message, lineage?: text}
-    GET "/v1/streams/{stream}/messages" read_stream = read, with STREAM_NAME,
+    GET "/v1/streams/{stream}/messages" read_stream = read, is for_programs building(4), with STREAM_NAME,
         errors BadPattern TooManyPatterns BadField BadToken UnknownStream OtherLineage HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 }
 
@@ -87,7 +88,7 @@ pub(crate) async fn read(
     let after = request.read.after;
     let reader = streams.follow(&info.name, request.read).await?;
     let following = Following {
-        next: ReusableBoxFuture::new(next(reader)),
+        next: ReusableBoxFuture::new(next(reader, api.node.clone())),
         after,
         lineage: None,
         reach: Changes::new(api.node.watch_reach()),
@@ -96,8 +97,7 @@ pub(crate) async fn read(
         streams,
         info,
         patterns,
-        page_bytes: 0,
-        charge: Charge::new(0),
+        page: None,
         _permit: permit,
     };
     Ok(stream::respond(following, format, &client))
@@ -220,12 +220,23 @@ fn parse_topics(text: &str) -> Result<Pattern, Refusal> {
     }
 }
 
-/// An item, or `None` at the end, and the reader that continues after it.
-type Read = (StreamReader, Result<Option<StreamItem>, StreamError>);
+/// A page with its memory, or `None` at the end, and the reader that continues after it.
+type Read = (StreamReader, Result<Option<(Page, Reservation)>, StreamError>);
 
-async fn next(mut reader: StreamReader) -> Read {
-    let item = reader.next_item().await;
-    (reader, item)
+async fn next(mut reader: StreamReader, node: Node) -> Read {
+    let page = reader.next_page_in(|| reserve_read(&node)).await;
+    (reader, page)
+}
+
+/// Memory for the next read, and the number of messages that fit. A client that reads slowly must not keep a page that others
+/// wait for.
+async fn reserve_read(node: &Node) -> (usize, Reservation) {
+    let (pool, message_bytes) = (&node.client_memory().output, max_payload_bytes(node));
+    let mut reserved = pool.count(0);
+    match reserved.try_grow_to(PAGE_BYTES + message_bytes) {
+        true => (MAX_PAGE, reserved),
+        false => (1, pool.reserve(message_bytes).await),
+    }
 }
 
 /// The messages of a stream for one client, which waits for new ones. They are read from the disk as fast as the client
@@ -244,9 +255,8 @@ struct Following {
     info: StreamInfo,
     /// Patterns of everything that may be sent.
     patterns: Vec<Pattern>,
-    /// Size of the rest of the page that the reader holds.
-    page_bytes: usize,
-    charge: Charge,
+    /// The rest of the last page. The next one is read after it.
+    page: Option<(std::vec::IntoIter<StreamMessage>, Reservation)>,
     _permit: Permit,
 }
 
@@ -254,6 +264,19 @@ impl Following {
     /// Whether this node reaches no other, or no majority of the stream's voters. Another home may have later messages then.
     fn finds_cut(&self) -> bool {
         self.node.is_cut_off() || self.streams.is_cut_off_from_voters(&self.info.name)
+    }
+
+    /// Takes a page, and writes its notices.
+    fn on_page(&mut self, page: Page, mut reserved: Reservation, out: &mut Output) {
+        if let Some(last) = page.beyond_end() {
+            out.format
+                .notice("beyond_end", json!({"last": last}), None, out.chunk.tail());
+        }
+        if let Some(removed) = page.removed {
+            out.format.notice("removed", removed, None, out.chunk.tail());
+        }
+        reserved.set(page.messages.iter().map(|message| message.envelope.cost()).sum());
+        self.page = Some((page.messages.into_iter(), reserved));
     }
 
     /// Why there are no more messages.
@@ -284,45 +307,29 @@ impl Items for Following {
         self.is_cut_off = self.finds_cut();
         let (stream, after, cut_off) = (self.info.name.as_str(), self.after, self.is_cut_off);
         out.format
-            .notice("following", Place { stream, after, cut_off }, None, &mut out.chunk);
+            .notice("following", Place { stream, after, cut_off }, None, out.chunk.tail());
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
         if self.reach.has_changed(context) && self.finds_cut() != self.is_cut_off {
             self.begin(out);
         }
-        while out.chunk.len() < CHUNK_BYTES && !out.turn.is_over() {
-            let Poll::Ready((reader, read)) = self.next.poll(context) else {
-                return;
-            };
-            let item = match read {
-                Ok(Some(item)) => item,
-                Ok(None) => return out.refuse(&self.ended()),
-                Err(err) => return out.refuse(&err.into()),
-            };
-            if reader.lineage() != self.lineage.as_ref().map(|(known, _)| *known) {
-                self.lineage = reader.lineage().map(|lineage| (lineage, lineage.to_string()));
-            }
-            self.page_bytes = match &item {
-                StreamItem::Message(message) if self.page_bytes > 0 => {
-                    self.page_bytes.saturating_sub(message.envelope.cost())
+        while out.chunk.has_room(CHUNK_BYTES) && !out.turn.is_over() {
+            let Some(message) = self.page.as_mut().and_then(|(messages, _)| messages.next()) else {
+                self.page = None;
+                let Poll::Ready((reader, read)) = self.next.poll(context) else {
+                    return;
+                };
+                match read {
+                    Ok(Some((page, reserved))) => self.on_page(page, reserved, out),
+                    Ok(None) => return out.refuse(&self.ended()),
+                    Err(err) => return out.refuse(&err.into()),
                 }
-                _ => reader.unreturned_bytes(),
-            };
-            self.charge.set(self.page_bytes);
-            self.next.set(next(reader));
-            let message = match item {
-                StreamItem::Message(message) => message,
-                StreamItem::Removed(removed) => {
-                    out.format.notice("removed", removed, None, &mut out.chunk);
-                    continue;
+                if reader.lineage() != self.lineage.as_ref().map(|(known, _)| *known) {
+                    self.lineage = reader.lineage().map(|lineage| (lineage, lineage.to_string()));
                 }
-                StreamItem::BeyondEnd { last } => {
-                    out.format
-                        .notice("beyond_end", json!({"last": last}), None, &mut out.chunk);
-                    continue;
-                }
-                _ => continue,
+                self.next.set(next(reader, self.node.clone()));
+                continue;
             };
             if let Err(refusal) = may_receive_stored(out.watch.session().caller(), &message.envelope) {
                 return out.refuse(&refusal);
@@ -331,11 +338,12 @@ impl Items for Following {
             self.after = message.number;
             if let StreamFormat::Sse = out.format {
                 out.chunk
+                    .tail()
                     .extend_from_slice(format!("id: {}\n", message.number).as_bytes());
             }
             let lineage = self.lineage.as_ref().map(|(_, text)| text.as_str());
             let write = |chunk: &mut Vec<u8>| write_message(&message, lineage, chunk);
-            out.format.event("message", None, &mut out.chunk, write);
+            out.format.event("message", None, out.chunk.tail(), write);
         }
     }
 

@@ -72,7 +72,7 @@ impl Stream for UnreadAnswers {
 
 /// Publishes the lines of a batch, and sends the answers.
 async fn run(mut batch: ItemStream<Batch>, mut answers: DuplexStream, max_unread: usize) {
-    while let Some(Ok(mut chunk)) = poll_fn(|context| Pin::new(&mut batch).poll_next(context)).await {
+    while let Some(mut chunk) = poll_fn(|context| batch.poll_next(context)).await {
         batch.items.unread_bytes.fetch_add(chunk.len(), Ordering::Relaxed);
         while chunk.has_remaining() {
             let sending = answers.write_buf(&mut chunk);

@@ -17,6 +17,7 @@ use bellwether_text::excerpt;
 
 use crate::messaging::phoenix::long_poll::{self, PollSessions};
 use crate::messaging::phoenix::socket::{SocketSetup, serve};
+use crate::routes::Class;
 
 /// Allowance per frame on top of the payload, for topic, event, refs and message fields.
 const FRAME_OVERHEAD_BYTES: usize = 16 * 1024;
@@ -29,6 +30,14 @@ const VSN: &str = "2.0.0";
 const SUB_PROTOCOL: &str = "phoenix";
 /// Prefix of a sub-protocol that carries the access token in base64url.
 const BEARER: &str = "base64url.bearer.phx.";
+
+const WEB_SOCKET: &str = "/socket/websocket";
+const LONG_POLL: &str = "/socket/longpoll";
+/// Of a polling client, only the first request is admitted as a subscriber.
+pub(crate) const CLASSES: [(&str, Class); 2] = [
+    (WEB_SOCKET, Class::DEFAULT.staying()),
+    (LONG_POLL, Class::DEFAULT.for_programs()),
+];
 
 /// Routes for clients whose socket is at `/socket`: `/socket/websocket`, and `/socket/longpoll`.
 ///
@@ -45,8 +54,8 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(node: Node, access: Acces
         poll_sessions,
     };
     Router::new()
-        .route("/socket/websocket", any(open))
-        .route("/socket/longpoll", get(long_poll::receive).post(long_poll::send))
+        .route(WEB_SOCKET, any(open))
+        .route(LONG_POLL, get(long_poll::receive).post(long_poll::send))
         .with_state(opener)
 }
 

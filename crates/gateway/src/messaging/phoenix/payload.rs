@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bellwether::presence::Update;
-use bellwether::{Delivery, Envelope};
+use bellwether::{ContentType, Delivery, Envelope, MessageJson};
+use bellwether_delivery::{Inserted, Message, write_payload};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -36,19 +37,30 @@ pub(crate) enum ChannelEvent<'a> {
     /// The payload is a JSON object.
     Json { event: &'a str, payload: String },
     /// The payload of the message, unchanged.
-    Bytes { event: &'a str, data: &'a [u8] },
+    Bytes { event: &'a str, data: Vec<u8> },
 }
 
-/// Converts a delivery into an event. `cursor` is the position after it.
+impl ChannelEvent<'_> {
+    /// Where the payload begins in the frame of this event.
+    pub(crate) fn position_in(&self, frame: &Message) -> usize {
+        match (self, frame) {
+            (Self::Json { payload, .. }, Message::Text(text)) => text.len() - payload.len() - "]".len(),
+            (Self::Bytes { data, .. }, Message::Binary(bytes)) => bytes.len() - data.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// Converts a delivery into an event, into whose payload a large part may belong. `cursor` is the position after it.
 /// `None` for a kind of delivery without an event.
 pub(crate) fn channel_event<'a>(
     delivery: &'a Delivery,
     cursor: Option<&str>,
     kind: ChannelKind,
-) -> Option<ChannelEvent<'a>> {
+) -> Option<(ChannelEvent<'a>, Inserted)> {
     match delivery {
         Delivery::Message(envelope) => Some(message(envelope, cursor, kind)),
-        other => bellwether_delivery::notice(other).map(|(kind, json)| notice(kind, &json, cursor)),
+        other => bellwether_delivery::notice(other).map(|(kind, json)| (notice(kind, &json, cursor), None)),
     }
 }
 
@@ -79,11 +91,11 @@ pub(crate) fn notice<'a>(event: &'a str, form: &impl Serialize, cursor: Option<&
     let form = serde_json::to_string(form).unwrap_or_else(|_| "{}".to_owned());
     ChannelEvent::Json {
         event,
-        payload: with_metadata(&form, &NoticeMetadata { cursor }),
+        payload: with_metadata(&form, &NoticeMetadata { cursor }, None).0,
     }
 }
 
-fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, kind: ChannelKind) -> ChannelEvent<'a> {
+fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, kind: ChannelKind) -> (ChannelEvent<'a>, Inserted) {
     let head = envelope.head();
     let event = if is_protocol_event(head.event, kind) {
         PLAIN_EVENT
@@ -91,13 +103,13 @@ fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, kind: ChannelKind) 
         head.event
     };
     let data = envelope.payload();
-    let json = head.content_type().is_json().then(|| std::str::from_utf8(data).ok());
-    let json = json
-        .flatten()
-        .and_then(|text| serde_json::from_str::<&RawValue>(text).ok());
-    let json = match json {
-        Some(json) => Cow::Borrowed(json.get()),
-        None if kind.has_binary_frames => return ChannelEvent::Bytes { event, data },
+    let json = match json_of(envelope, &head.content_type()) {
+        Some(json) => Cow::Borrowed(json),
+        None if kind.has_binary_frames => {
+            let mut small = Vec::new();
+            let inserted = write_payload(envelope, data, &mut small);
+            return (ChannelEvent::Bytes { event, data: small }, inserted);
+        }
         None => format!(r#"{{"payload_base64":"{}"}}"#, STANDARD.encode(data)).into(),
     };
     let metadata = Metadata {
@@ -105,9 +117,19 @@ fn message<'a>(envelope: &'a Envelope, cursor: Option<&str>, kind: ChannelKind) 
         original_event: (event != head.event).then_some(head.event),
         cursor,
     };
-    ChannelEvent::Json {
-        event,
-        payload: with_metadata(&json, &metadata),
+    let (payload, inserted) = with_metadata(&json, &metadata, Some(envelope));
+    (ChannelEvent::Json { event, payload }, inserted)
+}
+
+/// The payload of a message, if it is JSON.
+fn json_of<'a>(envelope: &'a Envelope, content_type: &ContentType) -> Option<&'a str> {
+    if !content_type.is_json() {
+        return None;
+    }
+    let verbatim = (!content_type.is_json_string()).then(|| MessageJson::new(envelope).verbatim_payload(content_type));
+    match verbatim.flatten() {
+        Some(json) => std::str::from_utf8(json).ok(),
+        None => serde_json::from_slice(envelope.payload()).ok().map(RawValue::get),
     }
 }
 
@@ -120,14 +142,21 @@ fn is_protocol_event(event: &str, kind: ChannelKind) -> bool {
 
 /// Adds our key to a JSON object, as the last one: where the object has a key of the same name, readers take the last.
 /// Any other value becomes the `payload` of a new object.
-fn with_metadata(json: &str, metadata: &impl Serialize) -> String {
+fn with_metadata(json: &str, metadata: &impl Serialize, of: Option<&Envelope>) -> (String, Inserted) {
     let metadata = serde_json::to_string(metadata).unwrap_or_else(|_| "{}".to_owned());
     let fields = json.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
-    match fields.map(str::trim) {
-        Some("") => format!(r#"{{"{METADATA}":{metadata}}}"#),
-        Some(fields) => format!(r#"{{{fields},"{METADATA}":{metadata}}}"#),
-        None => format!(r#"{{"payload":{json},"{METADATA}":{metadata}}}"#),
+    let (before, middle) = match fields.map(str::trim) {
+        Some(fields) => ("{", fields),
+        None => (r#"{"payload":"#, json),
+    };
+    let (mut object, mut inserted) = (before.as_bytes().to_vec(), None);
+    match of {
+        Some(envelope) => inserted = write_payload(envelope, middle.as_bytes(), &mut object),
+        None => object.extend_from_slice(middle.as_bytes()),
     }
+    let comma = if middle.is_empty() { "" } else { "," };
+    object.extend_from_slice(format!(r#"{comma}"{METADATA}":{metadata}}}"#).as_bytes());
+    (String::from_utf8(object).unwrap_or_default(), inserted)
 }
 
 struct Metadata<'a> {
@@ -201,10 +230,10 @@ mod tests {
             (r#""{}""#, r#"{"payload":"{}","_bellwether":{"id":1}}"#),
             ("null", r#"{"payload":null,"_bellwether":{"id":1}}"#),
         ] {
-            assert_eq!(with_metadata(json, &metadata), shown);
+            assert_eq!(with_metadata(json, &metadata, None).0, shown);
             assert!(serde_json::from_str::<serde_json::Value>(shown).is_ok());
         }
-        let forged = with_metadata(r#"{"_bellwether":{"id":"forged"}}"#, &metadata);
+        let forged = with_metadata(r#"{"_bellwether":{"id":"forged"}}"#, &metadata, None).0;
         let read: serde_json::Value = serde_json::from_str(&forged).unwrap();
         assert_eq!(read["_bellwether"]["id"], 1, "the last of two counts");
     }

@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bellwether_delivery::{Carrier, Message, ReadError};
+use bellwether::Reservation;
+use bellwether_delivery::{Carrier, Inserted, Message, Place, ReadError};
 use bellwether_lock::Mutex;
 use tokio::sync::mpsc;
 
@@ -16,6 +17,8 @@ const INBOX_MESSAGES: usize = 16;
 pub(crate) struct PolledSocket {
     inbox: mpsc::Receiver<Message>,
     outgoing: Arc<Outgoing>,
+    /// Counts the messages that wait for the client.
+    reserved: Option<Reservation>,
 }
 
 /// The client's end, used by its requests. When it is dropped, the socket ends.
@@ -54,7 +57,14 @@ impl PolledSocket {
             inbox: sender,
             outgoing: outgoing.clone(),
         };
-        (Self { inbox, outgoing }, client)
+        (
+            Self {
+                inbox,
+                outgoing,
+                reserved: None,
+            },
+            client,
+        )
     }
 }
 
@@ -123,20 +133,27 @@ impl Carrier for PolledSocket {
             .map(|message| message.ok_or(ReadError::Gone))
     }
 
-    fn push(&mut self, message: Message) -> usize {
+    fn push(&mut self, message: Message, inserted: Inserted) {
         self.outgoing.change(|waiting| match message {
-            Message::Text(text) => waiting.messages.push(text),
+            Message::Text(mut text) => {
+                if let Some((at, large)) = inserted {
+                    text.insert_str(at, &String::from_utf8_lossy(&large));
+                }
+                waiting.messages.push(text);
+            }
             Message::Close(close) => {
                 let code = close.map(|(code, _)| code);
                 waiting.ended = Some(Ended { code });
             }
             Message::Binary(_) | Message::Ping(_) | Message::Pong(_) => {}
         });
-        0
     }
 
     fn poll_flush(&mut self, context: &mut Context<'_>, _: &mut bool) -> Poll<io::Result<()>> {
-        let mut waiting = self.outgoing.0.lock();
+        let (mut waiting, place) = (self.outgoing.0.lock(), Place::current());
+        let reserved = self.reserved.get_or_insert_with(|| place.pool().count(0));
+        reserved.set(waiting.messages.iter().map(String::capacity).sum());
+        place.on_offered(waiting.messages.is_empty());
         if waiting.messages.is_empty() {
             return Poll::Ready(Ok(()));
         }

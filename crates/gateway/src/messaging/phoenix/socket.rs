@@ -32,6 +32,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client that has sent nothing for this long is disconnected. Clients send a heartbeat every 30 s.
 const IDLE: Duration = Duration::from_secs(60);
 
+/// No further frame is read while the client leaves this much unread. A polling client reads only after it has sent its frames.
+const MAX_UNREAD_BYTES: usize = 64 * 1024;
+
 /// The settings of a new socket.
 pub(crate) struct SocketSetup {
     pub(crate) node: Node,
@@ -104,7 +107,6 @@ impl<C: Carrier> SocketTask<C> {
         if self.watch.must_recheck() {
             self.end_denied_channels();
         }
-        self.socket.look_for_room(context);
         while self.poll_event(context).is_ready() {}
         if self.socket.silence(&[IDLE], context) >= IDLE {
             let words = "nothing received for too long; send a heartbeat every 30 s";
@@ -132,7 +134,7 @@ impl<C: Carrier> SocketTask<C> {
             return Poll::Ready(());
         }
         // Pushes that have begun go on although the client reads nothing; all else waits.
-        if !self.socket.has_capacity() || self.pending.is_full() {
+        if !self.socket.may_answer(MAX_UNREAD_BYTES) || self.pending.is_full() {
             return Poll::Pending;
         }
         // Client and channels alternate in being polled first.
@@ -145,10 +147,12 @@ impl<C: Carrier> SocketTask<C> {
             self.on_received(received, context);
             return Poll::Ready(());
         }
-        let next = self.subscriptions.poll_next(context, |(_, subscription), context| {
-            subscription.poll_event(context, true)
-        });
-        if let Poll::Ready((key, event)) = next {
+        let may_deliver = self.socket.has_capacity();
+        if may_deliver
+            && let Poll::Ready((key, event)) = self.subscriptions.poll_next(context, |(_, subscription), context| {
+                subscription.poll_event(context, true)
+            })
+        {
             self.socket.turn.count(0);
             self.on_subscription_event(key, event);
             return Poll::Ready(());
@@ -158,7 +162,9 @@ impl<C: Carrier> SocketTask<C> {
             return Poll::Ready(());
         }
         // Last, so that the rest of the subscriptions' buffers is delivered before.
-        ready!(self.stop.as_mut().poll(context));
+        if !may_deliver || self.stop.as_mut().poll(context).is_pending() {
+            return Poll::Pending;
+        }
         self.socket.close(close_code::RESTART, "the node is shutting down");
         Poll::Ready(())
     }
@@ -290,8 +296,11 @@ impl<C: Carrier> SocketTask<C> {
                     has_binary_frames: self.setup.has_binary_frames,
                     has_room: subscription.has_room(),
                 };
-                if let Some(event) = channel_event(&delivery, cursor.as_deref(), kind) {
-                    self.socket.push(self.channels.push(channel, &event));
+                if let Some((event, large)) = channel_event(&delivery, cursor.as_deref(), kind)
+                    && let Some(frame) = self.channels.push(channel, &event)
+                {
+                    let inserted = large.map(|(at, large)| (event.position_in(&frame) + at, large));
+                    self.socket.push_with(frame, inserted);
                 }
             }
             SubscriptionEvent::Presence(update) => {

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use bellwether::presence::Update;
 use bellwether::work::Job;
-use bellwether::{Delivery, Envelope, Epoch, MessageJson, NodeId};
-use bellwether_delivery::{JobJson, PublishReceipt, Refusal, ResumeToken, Subscribed, notice};
+use bellwether::{Delivery, Envelope, Epoch, NodeId};
+use bellwether_delivery::{Inserted, JobJson, PublishReceipt, Refusal, ResumeToken, Subscribed, notice, write_message};
 use bellwether_message::json::JsonWriter;
 use serde::Serialize;
 
 use super::client_frame::RequestId;
 
 /// Capacity of a frame beside its payload, so that a usual frame is allocated once.
-const AROUND_PAYLOAD_BYTES: usize = 768;
+const AROUND_PAYLOAD_BYTES: usize = 1000;
 
 /// A frame from the node.
 #[derive(Serialize)]
@@ -76,8 +76,8 @@ impl ServerFrame<'_> {
 }
 
 /// The frame with a message, as JSON text. `token` is the resume token after it.
-pub(crate) fn message_text(id: &str, token: Option<&mut ResumeToken>, envelope: &Envelope) -> String {
-    let mut frame = Vec::with_capacity(AROUND_PAYLOAD_BYTES + envelope.payload().len());
+pub(crate) fn message_text(id: &str, token: Option<&mut ResumeToken>, envelope: &Envelope) -> (String, Inserted) {
+    let mut frame = Vec::with_capacity(AROUND_PAYLOAD_BYTES);
     let mut json = JsonWriter(&mut frame);
     json.raw(r#"{"op":"deliver","id":"#).string(id);
     if let Some(token) = token {
@@ -86,9 +86,9 @@ pub(crate) fn message_text(id: &str, token: Option<&mut ResumeToken>, envelope: 
         json.raw("\"");
     }
     json.raw(r#","message":"#);
-    MessageJson::new(envelope).write(&mut frame);
+    let inserted = write_message(envelope, false, &mut frame);
     frame.push(b'}');
-    String::from_utf8(frame).unwrap_or_default()
+    (String::from_utf8(frame).unwrap_or_default(), inserted)
 }
 
 /// The frame for a delivery other than a message, as JSON text. `None` for kinds without a format.

@@ -106,7 +106,6 @@ impl SocketTask {
         if self.watch.must_recheck() {
             self.end_denied_sources();
         }
-        self.socket.look_for_room(context);
         if !self.socket.may_answer(self.max_unread) {
             // Nothing can be handled now, so `is_clients_turn` stays as it is.
             return;
@@ -241,13 +240,13 @@ impl SocketTask {
                 if !self.watch.may_receive(&delivery) || skips_own && self.pending.is_own(&delivery, &self.api.node) {
                     return;
                 }
-                let text = if let Delivery::Message(envelope) = &delivery {
+                if let Delivery::Message(envelope) = &delivery {
                     self.protocol.use_credit(id);
-                    message_text(id, source.token(), envelope)
-                } else {
-                    notice_text(id, source.cursor().as_deref(), &delivery).unwrap_or_default()
-                };
-                (text, false)
+                    let (text, inserted) = message_text(id, source.token(), envelope);
+                    return self.socket.push_with(Message::Text(text), inserted);
+                }
+                let text = notice_text(id, source.cursor().as_deref(), &delivery);
+                (text.unwrap_or_default(), false)
             }
             SourceEvent::Subscription(SubscriptionEvent::Presence(update)) => (presence_text(id, &update), false),
             SourceEvent::Job(Ok(job)) => (job_text(id, job), false),

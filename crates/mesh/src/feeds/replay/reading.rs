@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_broker::Delivery;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId, Source};
 use bellwether_protocol::member::{Member, MemberState};
@@ -12,8 +13,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::received::ReplayAnswer;
-use super::{Part, ReplayError, Replays};
+use super::{HEAVY_TURNS, PARTS, Part, ReplayError, Replays, SMALL_PART_BYTES};
 use crate::feeds::copies::find_copies;
+use crate::network::endpoint::STREAM_WINDOW;
 use crate::shared::Shared;
 
 /// Time after which a replay lets another one have its turn, if one waits. Not before its first message is complete, so
@@ -36,6 +38,8 @@ pub(super) struct Reading<'a> {
     pub(super) feed: Option<Arc<Source>>,
     /// The newest epoch of a copy that is read only because the source does not answer at present.
     pub(super) copied_until: Option<Epoch>,
+    /// The turns that each request takes.
+    pub(super) turns: u32,
     pub(super) parts: &'a mpsc::Sender<Result<Part, ReplayError>>,
 }
 
@@ -127,7 +131,15 @@ impl Reading<'_> {
     /// one.
     async fn read_from(&mut self, holder: Option<&NodeId>) -> Result<bool, ReplayError> {
         for turn in 1.. {
-            let opened = ReplayAnswer::request(self.shared, holder, self.source, &self.request, &self.replays).await?;
+            let opened = ReplayAnswer::request(
+                self.shared,
+                holder,
+                self.source,
+                (&self.request, self.turns),
+                &self.replays,
+            )
+            .await?;
+            let mut window = self.shared.broker.client_memory().output.count(0);
             let (begin, ends_at) = (opened.seen(), Instant::now() + TURN);
             let feed = opened.source().clone();
             if self.feed.as_ref() != Some(&feed) && !self.begin_feed(&feed).await {
@@ -138,14 +150,25 @@ impl Reading<'_> {
             while let Some(open) = &mut answer {
                 let mut part = open.read().await?;
                 let seen = part.seen.unwrap_or(begin);
-                let reserved = match timeout(PATIENCE, self.parts.reserve()).await {
-                    Ok(reserved) => reserved,
-                    Err(_) => {
-                        answer = None;
-                        self.parts.reserve().await
+                let is_small = part.deliveries.iter().map(Delivery::cost).sum::<usize>() <= SMALL_PART_BYTES;
+                let (parts, places) = (self.parts, if is_small { 1 } else { PARTS });
+                let fills_window = parts.capacity() < places && !part.is_last && open.is_of_peer();
+                let may_wait = !fills_window || self.turns == HEAVY_TURNS || window.try_grow_to(STREAM_WINDOW as usize);
+                let reserved = match may_wait {
+                    true => timeout(PATIENCE, parts.reserve_many(places)).await.ok(),
+                    false => None,
+                };
+                let reserved = match reserved {
+                    Some(reserved) => reserved,
+                    None => {
+                        (answer, self.turns) = (None, if may_wait { 1 } else { HEAVY_TURNS });
+                        window.set(0);
+                        parts.reserve_many(places).await
                     }
                 };
-                let Ok(reserved) = reserved else { return Ok(true) };
+                let Some(reserved) = reserved.ok().and_then(|mut places| places.next()) else {
+                    return Ok(true);
+                };
                 let has_advanced = seen > begin;
                 let may_end = has_advanced && Instant::now() >= ends_at;
                 if may_end && answer.as_mut().is_some_and(|answer| !answer.extend_turn()) {

@@ -43,7 +43,7 @@ impl ReplayAnswer {
         shared: &Arc<Shared>,
         holder: Option<&NodeId>,
         source: &Arc<Source>,
-        request: &ReplayRequest,
+        (request, turns): (&ReplayRequest, u32),
         replays: &Replays,
     ) -> Result<Self, ReplayError> {
         match holder {
@@ -51,7 +51,7 @@ impl ReplayAnswer {
                 open_copy(shared, source, request, replays).await.map(Self::Here)
             }
             holder => {
-                let answer = PeerAnswer::request(shared, holder, source, request, replays).await?;
+                let answer = PeerAnswer::request(shared, holder, source, (request, turns), replays).await?;
                 Ok(Self::Peer(Box::new(answer)))
             }
         }
@@ -62,6 +62,10 @@ impl ReplayAnswer {
             Self::Peer(answer) => answer.reader.source(),
             Self::Here(copy) => copy.cursor.source(),
         }
+    }
+
+    pub(super) fn is_of_peer(&self) -> bool {
+        matches!(self, Self::Peer(_))
     }
 
     pub(super) fn seen(&self) -> u64 {
@@ -150,12 +154,18 @@ type Opened = (
     (Connection, SendStream, RecvStream),
 );
 
-/// Waits for a turn, and opens a stream to a source or to the holder of a copy.
-async fn open(shared: &Shared, holder: Option<&NodeId>, source: &Source, lane: Lane) -> Result<Opened, ReplayError> {
+/// Waits for this many turns, and opens a stream to a source or to the holder of a copy.
+async fn open(
+    shared: &Shared,
+    holder: Option<&NodeId>,
+    source: &Source,
+    lane: Lane,
+    taken: u32,
+) -> Result<Opened, ReplayError> {
     let asked = holder.unwrap_or(&source.node);
     let other = shared.in_other_zone(asked);
     if let Some(other) = other.filter(|other| holder.is_some() || other.epoch == source.epoch) {
-        let turn = other.replay_turns.clone().acquire_owned().await.ok();
+        let turn = other.replay_turns.clone().acquire_many_owned(taken).await.ok();
         let stream = other.open(shared, asked, lane).await;
         return Ok((other.replay_turns, turn, stream.ok_or(ReplayError::NotLinked)?));
     }
@@ -164,7 +174,7 @@ async fn open(shared: &Shared, holder: Option<&NodeId>, source: &Source, lane: L
     let session = linked.ok_or(ReplayError::NotLinked)?;
     let turns = session.replay_turns(lane);
     let turn = tokio::select! {
-        turn = turns.clone().acquire_owned() => turn.ok(),
+        turn = turns.clone().acquire_many_owned(taken) => turn.ok(),
         () = session.closed() => return Err(ReplayError::NotLinked),
     };
     let connection = session.lane(shared, lane).await?;
@@ -186,11 +196,12 @@ impl PeerAnswer {
         shared: &Shared,
         holder: Option<&NodeId>,
         source: &Arc<Source>,
-        request: &ReplayRequest,
+        (request, turns): (&ReplayRequest, u32),
         replays: &Replays,
     ) -> Result<Self, ReplayError> {
         let instance = Instance::from_index(request.instance).ok_or(ReceiveError::Header)?;
-        let (turns, turn, (connection, mut send, mut recv)) = open(shared, holder, source, Lane::of(instance)).await?;
+        let (turns, turn, (connection, mut send, mut recv)) =
+            open(shared, holder, source, Lane::of(instance), turns).await?;
         let is_first_release = shared
             .links
             .to_node(&source.node)
@@ -275,8 +286,8 @@ impl PeerAnswer {
 
     /// Returns false if another replay waits for its turn, which it gets.
     fn extend_turn(&mut self) -> bool {
-        self.turn = None;
-        self.turn = self.turns.clone().try_acquire_owned().ok();
+        let taken = self.turn.take().map_or(1, |turn| turn.num_permits() as u32);
+        self.turn = self.turns.clone().try_acquire_many_owned(taken).ok();
         self.turn.is_some()
     }
 }

@@ -54,7 +54,7 @@ const LOST_AFTER: (f32, u32) = (1.25, 1000);
 /// Maximum number of unread bytes of one stream. When full, the sender waits, and its messages stay in the backlog. The
 /// connection's own window stays unlimited, so that a stalled stream cannot starve gossip; the number of streams bounds
 /// the sum.
-const STREAM_WINDOW: u32 = 4 * 1024 * 1024;
+pub(crate) const STREAM_WINDOW: u32 = 4 * 1024 * 1024;
 /// Maximum number of unacknowledged bytes in flight on one connection. When full, the sender waits.
 const SEND_WINDOW: u64 = 8 * 1024 * 1024;
 

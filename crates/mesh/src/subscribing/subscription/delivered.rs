@@ -87,7 +87,7 @@ impl Delivered {
                     return None;
                 }
                 if gap.first <= delivered {
-                    // Unless all its messages match, it is unknown how many of those that are left do.
+                    // Unless all its messages match, it is unknown how many of the remaining messages match.
                     gap.exact &= gap.count == gap.last - gap.first + 1;
                     (gap.first, gap.count) = (delivered + 1, gap.count.min(gap.last - delivered));
                 }

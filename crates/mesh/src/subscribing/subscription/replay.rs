@@ -9,6 +9,7 @@
 mod after_message;
 mod feed;
 mod last_matches;
+mod last_messages;
 mod locate;
 mod run;
 mod searching;

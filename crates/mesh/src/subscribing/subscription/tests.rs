@@ -174,7 +174,7 @@ fn deliveries_that_are_taken_together_are_complete_and_in_order() {
     }
     let (mut taken, mut calls) = (VecDeque::new(), 0);
     let mut context = Context::from_waker(Waker::noop());
-    while subscription.poll_many(&mut context, &mut taken) == Poll::Ready(true) {
+    while subscription.poll_many(&mut context, usize::MAX, &mut taken) == Poll::Ready(true) {
         calls += 1;
     }
     let seqs = taken.iter().map(|delivery| match delivery {

@@ -77,7 +77,7 @@ impl Client {
         let (server, is_bound) = (self.server.clone(), present.is_some_and(|reader| reader.is_delivering));
         let outbox = self.outbox();
         self.jetstream().call(reply, async move {
-            let _room = outbox.room_for_message(0).await;
+            let _room = outbox.room_for_request(0).await;
             let described = described.describe_reader(&server, is_bound).await;
             Some((String::new(), response(kind, described)))
         });

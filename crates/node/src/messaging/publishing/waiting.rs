@@ -52,7 +52,7 @@ impl Node {
 
     fn has_capacity(&self, instance: Instance, topic: &str) -> bool {
         self.mesh().is_none_or(|mesh: &Mesh| mesh.has_capacity(instance))
-            && !self.broker().is_swamped(instance, || self.uptime())
+            && !self.broker().is_swamped(instance)
             && self.broker().has_capacity(instance, topic, self.uptime())
     }
 }

@@ -244,9 +244,9 @@ impl WriterPlan<'_> {
         None
     }
 
-    /// The read of one message, if the writer or a configured copy can be asked.
-    pub fn read_message(&self, epoch: Epoch, seq: u64) -> Option<Read> {
-        self.read(self.present()?, Start::after(epoch, seq.saturating_sub(1)), seq)
+    /// The read of some messages, if the writer or a configured copy can be asked.
+    pub fn read_messages(&self, epoch: Epoch, first: u64, last: u64) -> Option<Read> {
+        self.read(self.present()?, Start::after(epoch, first.saturating_sub(1)), last)
     }
 
     /// Chooses where the first feed from `start` on is read. `None` if the writer is gone, and no copy has any.

@@ -10,6 +10,7 @@ use bellwether_streams::StreamWatch;
 use tokio::time::sleep;
 
 use super::{Group, State};
+use crate::rules::definitions::MAX_GROUPS;
 use crate::rules::dispatcher::{Dead, Room, Start};
 use crate::rules::{DEAD_LETTERS, original_topic};
 use crate::tasks::SendAgainError;
@@ -60,7 +61,7 @@ impl Group {
             state.dispatcher.tick(now);
             state.pool.tick(now);
             let dead: Vec<Dead> = std::iter::from_fn(|| state.dispatcher.take_dead()).collect();
-            let room = state.memory.room(state.dispatcher.bytes());
+            let room = state.room();
             match state.dispatcher.to_read(room) {
                 _ if !dead.is_empty() => Task::Bury(dead),
                 Some(count) => {
@@ -311,9 +312,20 @@ impl State {
         due.into_iter().flatten().min()
     }
 
-    /// Whether the group is to read on. Also counts the memory that it holds now.
+    /// Counts the memory that the group holds now, and returns what all groups leave.
+    fn room(&mut self) -> Room {
+        self.memory.set(self.dispatcher.bytes());
+        match self.memory.pool() {
+            pool if pool.is_ample() => Room::Ample,
+            // Not an equal share of the present groups: those that came first cannot give theirs back.
+            pool if pool.is_full() => Room::Share(pool.size() / MAX_GROUPS),
+            _ => Room::Short,
+        }
+    }
+
+    /// Whether the group is to read on.
     fn wants_messages(&mut self) -> bool {
-        let room = self.memory.room(self.dispatcher.bytes());
+        let room = self.room();
         self.dispatcher.to_read(room).is_some()
     }
 

@@ -74,7 +74,7 @@ fn a_join_is_answered_once_and_its_events_carry_its_ref() {
         sent(channels.push(ChannelId(0), &made())),
         r#"["1",null,"events:a","made",{}]"#
     );
-    let (event, data) = ("made", b"x");
+    let (event, data) = ("made", b"x".to_vec());
     assert_eq!(
         channels.push(ChannelId(0), &ChannelEvent::Bytes { event, data }),
         Some(Message::Binary(b"\x00\x01\x08\x041events:amadex".to_vec()))

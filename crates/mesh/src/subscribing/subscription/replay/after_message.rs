@@ -138,10 +138,10 @@ async fn time_of(locator: &Locator, id: &MessageId, now: Timestamp, reads_histor
     // The message may be of another zone than the subscription.
     let (mut locator, coverage) = locator.in_all_zones(id.instance);
     let mut plan = Plan::new(Request::new(id.instance), coverage, &[]);
-    if plan.of(&id.node).read_message(id.epoch, id.seq).is_none() {
+    if plan.of(&id.node).read_messages(id.epoch, id.seq, id.seq).is_none() {
         locator.find_copies(&mut plan.coverage).await;
     }
-    let read = plan.of(&id.node).read_message(id.epoch, id.seq)?;
+    let read = plan.of(&id.node).read_messages(id.epoch, id.seq, id.seq)?;
     // Of an earlier epoch in memory, a clean stop keeps only some messages, whatever their age.
     let goes_by_age = id.epoch == read.source.epoch || plan.of(&id.node).stores();
     let mut feed = first_of(&locator, read, reads_history).await?;

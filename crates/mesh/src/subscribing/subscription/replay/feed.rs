@@ -17,6 +17,8 @@ pub(super) struct Feed {
     pub(super) progress: Progress,
     parts: Parts,
     pub(super) ready: VecDeque<Delivery>,
+    /// Size of the last part that was read.
+    pub(super) part_bytes: usize,
     /// Whether the round reads nothing more of the source.
     pub(super) is_done: bool,
     /// The latest timestamp so far. A clock that was set back must not change the order of the feed.
@@ -95,6 +97,7 @@ impl Feed {
             progress,
             parts,
             ready: VecDeque::new(),
+            part_bytes: 0,
             is_done: false,
             time: Timestamp::from_millis(i64::MIN),
             since: match start {

@@ -1,10 +1,10 @@
 //! Takes the steps of a plan: reads in rounds, merges the feeds by time, and hands over to live messages.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Delivery, Holding, Live, Subscription};
+use bellwether_broker::{Delivery, Live, Reservation, Subscription};
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::history::Survey;
 use bellwether_protocol::replay::ReplayStart;
@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use super::after_message::{self, Undated};
 use super::feed::Feed;
+use super::last_messages::{LastMessages, ReadAgain};
 use super::searching::Searching;
 use super::{Handover, Item, Locator, Paused, READ_AHEAD, Subscriber};
 use crate::feeds::history::PieceReader;
@@ -24,8 +25,12 @@ use crate::subscribing::subscription::{FeedPosition, ReplayFrom};
 const CAUGHT_UP_BELOW: u64 = 1_024;
 /// Maximum number of rounds. A subscriber too slow to catch up then goes live as well, and gets a gap.
 const MAX_ROUNDS: usize = 16;
-/// After this many bytes, a replay reads on only when its subscriber has taken everything.
-const READ_AHEAD_BYTES: usize = 256 * 1024;
+/// After this many bytes, a replay reads on only when its subscriber has taken everything: at first, and while memory for clients
+/// is ample.
+const NARROW_BYTES: usize = 32 * 1024;
+const WIDE_BYTES: usize = 256 * 1024;
+/// What the replay of a client reserves beside those bytes, for the parts of its feeds. Large messages count for more.
+const PARTS_BYTES: usize = 224 * 1024;
 
 /// The subscriber has dropped its subscription.
 pub(super) struct Unsubscribed;
@@ -39,7 +44,7 @@ pub(super) struct Run<'a> {
     /// Set if the replay begins after a message whose time is unknown.
     undated: Option<Undated>,
     /// Set while only the last N messages of the first round are kept.
-    last: Option<(usize, VecDeque<Delivery>)>,
+    last: Option<LastMessages>,
     /// Feeds that were opened before their round, to find their first epoch.
     opened: Vec<Feed>,
     /// See [`Handover::cut`].
@@ -47,8 +52,11 @@ pub(super) struct Run<'a> {
     replayed: u64,
     /// Bytes that were read since the subscriber had last taken everything.
     ahead: usize,
-    /// Counts these towards the budget, if the subscriber is a client.
-    holding: Option<Holding>,
+    max_ahead: usize,
+    /// Size of the last part of each feed of this round. A feed holds up to two more like it.
+    in_feeds: usize,
+    /// Counts all these while the replay of a client reads.
+    reserved: Option<Reservation>,
 }
 
 impl<'a> Run<'a> {
@@ -64,12 +72,15 @@ impl<'a> Run<'a> {
             cut: Vec::new(),
             replayed: 0,
             ahead: 0,
-            holding: locator.broker.holding_for_replay(),
+            max_ahead: NARROW_BYTES,
+            in_feeds: 0,
+            reserved: None,
         }
     }
 
     /// `anchor` keeps the patterns announced to peers meanwhile. A search that ends with the replay has none.
     pub(super) async fn run(mut self, from: ReplayFrom, anchor: Option<Subscription>) -> Result<(), Unsubscribed> {
+        self.reserve().await?;
         match self.plan.request.takes_one_round {
             true => Box::pin(self.search(from)).await?,
             false => self.begin(from).await?,
@@ -82,7 +93,7 @@ impl<'a> Run<'a> {
             let is_passed = |node: &NodeId| self.search.as_ref().is_some_and(|search| search.has_passed(node));
             let incomplete = self.plan.incomplete(is_passed);
             self.send_now(Delivery::Live(self.end(incomplete))).await?;
-            return self.until_taken().await;
+            return self.end_reading().await;
         };
         let Ok(live) = (self.locator.broker).subscribe(self.locator.instance, self.subscriber.patterns.clone()) else {
             return Ok(());
@@ -110,7 +121,8 @@ impl<'a> Run<'a> {
                     Some(_) => ReplayStart::Seq(1),
                     None => ReplayStart::Last(count),
                 }));
-                self.last = Some((count as usize, VecDeque::new()));
+                let reserved = self.reserved.as_ref().map(|own| own.pool().count(0));
+                self.last = Some(LastMessages::new(count as usize, reserved));
                 return Ok(());
             }
             ReplayFrom::After(id) => self.undated = after_message::begin(self.locator, &mut self.plan, id).await,
@@ -150,7 +162,9 @@ impl<'a> Run<'a> {
                 break;
             }
             // Nothing was delivered yet.
+            let reserved = self.reserved.take();
             (*self, sources_count) = (Self::new(self.locator, self.subscriber, unread.clone()), false);
+            self.reserved = reserved;
         }
         let held_back = self.search.as_mut().and_then(|search| search.finish(&mut self.plan));
         for delivery in held_back.into_iter().flatten() {
@@ -198,10 +212,8 @@ impl<'a> Run<'a> {
         for _ in 0..MAX_ROUNDS {
             let before = self.replayed;
             self.round(|_| Some(u64::MAX)).await?;
-            if let Some((_, kept)) = self.last.take() {
-                for delivery in kept {
-                    self.deliver(delivery).await?;
-                }
+            if let Some(last) = self.last.take() {
+                Box::pin(self.deliver_last(last)).await?;
                 self.plan.on_last_read();
             }
             if self.replayed - before < CAUGHT_UP_BELOW {
@@ -210,6 +222,31 @@ impl<'a> Run<'a> {
         }
         self.plan.on_copies_read();
         self.report().await
+    }
+
+    async fn deliver_last(&mut self, mut last: LastMessages) -> Result<(), Unsubscribed> {
+        let last_seqs = BTreeMap::from_iter(last.places.iter().cloned());
+        let mut feeds = BTreeMap::new();
+        while let Some((source, seq)) = last.places.pop_front() {
+            self.wait_for_subscriber().await?;
+            if last.messages.is_none() && !feeds.contains_key(&source) {
+                let open = seq..=last_seqs.get(&source).copied().unwrap_or(seq);
+                let feed = match (self.plan.of(&source.node)).read_messages(source.epoch, seq, *open.end()) {
+                    Some(read) => self.open(read).await,
+                    None => None,
+                };
+                feeds.insert(source.clone(), ReadAgain { feed, open });
+            }
+            let delivery = match feeds.get_mut(&source) {
+                Some(again) => again.take(self.locator.instance, (source, seq)).await,
+                None => (last.messages.as_mut()).and_then(|kept| kept.pop_front().map(Delivery::Message)),
+            };
+            if let Some(delivery) = delivery {
+                self.on_read(delivery.cost());
+                self.deliver(delivery).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Asks every writer for the messages from its position up to `through`, and merges them by time.
@@ -239,9 +276,10 @@ impl<'a> Run<'a> {
             match (self.matches(&delivery), &mut self.last) {
                 (false, _) => {}
                 (true, None) => self.deliver(delivery).await?,
-                (true, Some((count, kept))) => {
-                    kept.extend(matches!(delivery, Delivery::Message(_)).then_some(delivery));
-                    kept.drain(..kept.len().saturating_sub(*count));
+                (true, Some(last)) => {
+                    if let Delivery::Message(message) = delivery {
+                        last.push(message);
+                    }
                 }
             }
         }
@@ -249,6 +287,7 @@ impl<'a> Run<'a> {
             self.send(Delivery::Gap(gap)).await?;
         }
         self.look();
+        self.in_feeds = 0;
         for feed in feeds {
             self.plan.of(feed.node()).on_round_read(&feed.progress);
         }
@@ -282,12 +321,12 @@ impl<'a> Run<'a> {
             feed.continue_with(next);
             return Ok(());
         }
-        if self.ahead >= READ_AHEAD_BYTES {
-            self.until_taken().await?;
-        }
+        self.wait_for_subscriber().await?;
         match feed.read().await {
             Ok(()) => {
-                self.set_ahead(self.ahead + feed.ready.iter().map(Delivery::cost).sum::<usize>());
+                let bytes = feed.ready.iter().map(Delivery::cost).sum();
+                self.in_feeds = self.in_feeds + bytes - std::mem::replace(&mut feed.part_bytes, bytes);
+                self.on_read(bytes);
                 self.plan.of(feed.node()).on_part(&mut feed.progress, &mut feed.ready);
             }
             Err(err) => {
@@ -332,20 +371,55 @@ impl<'a> Run<'a> {
             cut: std::mem::take(&mut self.cut),
         };
         self.pass(Item::Live(Box::new(handover))).await?;
-        self.until_taken().await
+        self.end_reading().await
     }
 
-    /// Waits until the subscriber has taken everything that was read ahead.
-    async fn until_taken(&mut self) -> Result<(), Unsubscribed> {
-        let all = self.subscriber.items.reserve_many(READ_AHEAD).await;
-        drop(all.map_err(|_| Unsubscribed)?);
-        self.set_ahead(0);
+    /// Waits for memory, if the subscriber is a client. Until its [end](Self::end_reading), the replay does not wait for more.
+    async fn reserve(&mut self) -> Result<(), Unsubscribed> {
+        let (broker, subscriber) = (&self.locator.broker, self.subscriber);
+        self.reserved = None;
+        if broker.is_for_client() {
+            tokio::select! {
+                biased;
+                reserved = broker.client_memory().output.reserve(NARROW_BYTES + PARTS_BYTES) => {
+                    (self.reserved, self.max_ahead) = (Some(reserved), NARROW_BYTES);
+                }
+                () = subscriber.items.closed() => return Err(Unsubscribed),
+            }
+        }
         Ok(())
     }
 
-    fn set_ahead(&mut self, bytes: usize) {
-        self.ahead = bytes;
-        self.holding.iter_mut().for_each(|holding| holding.set(bytes));
+    fn on_read(&mut self, bytes: usize) {
+        self.ahead += bytes;
+        let held = (self.ahead + 2 * self.in_feeds).max(self.max_ahead + PARTS_BYTES);
+        self.reserved.iter_mut().for_each(|reserved| reserved.set(held));
+    }
+
+    /// Call it before each read.
+    async fn wait_for_subscriber(&mut self) -> Result<(), Unsubscribed> {
+        if self.ahead >= self.max_ahead {
+            self.until_taken().await?;
+            let is_ample = self.reserved.as_ref().is_none_or(|reserved| reserved.pool().is_ample());
+            self.max_ahead = if is_ample { WIDE_BYTES } else { NARROW_BYTES };
+            self.on_read(0);
+        }
+        Ok(())
+    }
+
+    /// Keeps only the memory of what the subscriber has yet to take.
+    async fn end_reading(&mut self) -> Result<(), Unsubscribed> {
+        self.reserved.iter_mut().for_each(|reserved| reserved.set(self.ahead));
+        self.until_taken().await?;
+        self.reserved = None;
+        Ok(())
+    }
+
+    async fn until_taken(&mut self) -> Result<(), Unsubscribed> {
+        let all = self.subscriber.items.reserve_many(READ_AHEAD).await;
+        drop(all.map_err(|_| Unsubscribed)?);
+        self.ahead = 0;
+        Ok(())
     }
 
     fn end(&self, incomplete: Vec<NodeId>) -> Live {
@@ -390,12 +464,15 @@ impl<'a> Run<'a> {
 
     /// Reads the missing messages of an awaited writer, while the subscription goes on with the messages of the others.
     async fn read_late(&mut self, node: &NodeId, is_last: bool) -> Result<(), Unsubscribed> {
+        self.reserve().await?;
         self.replayed = 0;
         self.look();
         self.plan.turn_to(node, is_last);
         self.locator.find_late_pieces(&mut self.plan).await;
         self.catch_up().await?;
         if self.plan.is_awaited(node) && !is_last {
+            // It may be long until the next attempt, so the subscriber is not waited for.
+            self.reserved = None;
             return Ok(());
         }
         // From here on, live messages wait in their buffer.

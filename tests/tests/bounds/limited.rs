@@ -1,0 +1,261 @@
+//! Clients stall at a process in a cgroup with a limit of memory. It lives, and a reader of another topic gets everything.
+//!
+//! `scripts/soak memory` runs these tests. They need root.
+
+use std::fs::{create_dir, read_to_string, remove_dir, write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bellwether_tests::environment::{is_soak, raise_file_limit, skip};
+use bellwether_tests::{Client, Lab, Process, wait_until_linked};
+use tokio::time::sleep;
+
+use crate::MIB;
+use crate::clients::{Http, NatsClient};
+use crate::crowd::Doors;
+
+/// The limits, each with the number of subscribers that it must admit.
+const LIMITS: [(usize, usize); 2] = [(256 * MIB, 2_500), (1024 * MIB, 12_500)];
+/// The reader gets a message of this size after each batch for the others.
+const TICK_BYTES: usize = 10_000;
+
+struct Cgroup(PathBuf);
+
+impl Cgroup {
+    /// Named like a unit, whose limit the node reads.
+    fn new(limit: usize) -> Option<Self> {
+        let (parent, file) = match Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+            true => ("/sys/fs/cgroup", "memory.max"),
+            false => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        };
+        let folder = Path::new(parent).join(format!("bellwether-{}.service", std::process::id()));
+        create_dir(&folder).ok()?;
+        write(folder.join(file), limit.to_string()).unwrap();
+        // Each version has only one of these. The second makes version 1 count the sockets.
+        let _ = write(folder.join("memory.swap.max"), "0");
+        let _ = write(folder.join("memory.kmem.tcp.limit_in_bytes"), (1_u64 << 40).to_string());
+        Some(Self(folder))
+    }
+
+    /// The bytes that cannot be reclaimed. Version 1 does not hold those of sockets against the limit.
+    fn used(&self) -> usize {
+        let read = |file| read_to_string(self.0.join(file)).unwrap_or_default();
+        let stat = read("memory.stat");
+        let is_counted = |(name, _): &(&str, &str)| ["rss", "anon", "kernel", "sock"].contains(name);
+        let of_stat = stat.lines().filter_map(|line| line.split_once(' ')).filter(is_counted);
+        let of_files = ["memory.kmem.usage_in_bytes", "memory.kmem.tcp.usage_in_bytes"].map(read);
+        let all = of_stat
+            .map(|(_, bytes)| bytes)
+            .chain(of_files.iter().map(|bytes| bytes.trim()));
+        all.filter_map(|bytes| bytes.parse::<usize>().ok()).sum()
+    }
+}
+
+impl Drop for Cgroup {
+    /// Its node is killed first, and takes a moment to end.
+    #[expect(clippy::disallowed_methods, reason = "the test is over")]
+    fn drop(&mut self) {
+        for _ in (0..100).take_while(|_| remove_dir(&self.0).is_err()) {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+/// The limited node, and a peer. Both publish.
+struct Scene {
+    doors: Doors,
+    subscribers: usize,
+    publishers: [Client; 2],
+    reader: bellwether_tests::Stream,
+    batches: usize,
+}
+
+impl Scene {
+    /// Publishes a message of this size on each topic, and lets the reader keep up.
+    async fn publish(&mut self, topics: impl IntoIterator<Item = String>, bytes: usize) {
+        let line = |topic: &str, bytes| {
+            let payload = "x".repeat(bytes);
+            format!("{{\"instance\":\"events\",\"topic\":\"{topic}\",\"payload\":\"{payload}\"}}\n")
+        };
+        for some in Vec::from_iter(topics).chunks((MIB / bytes).max(1)) {
+            let lines = String::from_iter(some.iter().map(|topic| line(topic, bytes))) + &line("awake", TICK_BYTES);
+            self.batches += 1;
+            let publisher = &mut self.publishers[self.batches % 2];
+            let answer = publisher.post("/v1/publish", "application/x-ndjson", lines).await;
+            assert!(answer.body.contains(r#""failed":0"#), "{answer:.300?}");
+            self.reader.message().await;
+        }
+    }
+
+    /// Each of these users has a topic of its own, reads nothing, and gets this many messages of this size.
+    async fn stall(&mut self, protocol: &str, users: usize, (messages, bytes): (usize, usize)) -> Vec<Http> {
+        let mut crowd = Vec::new();
+        for user in 0..users {
+            crowd.extend(self.doors.admitted(protocol, user).await);
+        }
+        let topics = (0..messages)
+            .flat_map(|_| 0..users)
+            .map(|user| Doors::topic(protocol, user));
+        self.publish(topics, bytes).await;
+        crowd
+    }
+
+    async fn prepare(&self, requests: impl IntoIterator<Item = String>) {
+        let mut client = NatsClient::connect(self.doors.nats, "").await;
+        for request in requests {
+            let answer = client.ask(&request).await;
+            assert!(!answer.contains(r#""error""#), "{answer}");
+        }
+    }
+
+    /// A stream with this many messages of this size, which each client asks for with these requests, one client after the other.
+    async fn stall_at_jetstream(
+        &mut self,
+        (messages, bytes): (usize, usize),
+        clients: usize,
+        requests: &[(&str, String)],
+    ) -> Vec<Http> {
+        let stream = r#"STREAM.CREATE.JS {"name":"JS","subjects":["js.*"],"allow_direct":true}"#.to_owned();
+        let messages = (0..messages).map(|nth| format!("js.{nth} {}", "x".repeat(bytes)));
+        self.prepare([stream].into_iter().chain(messages)).await;
+        let mut crowd = Vec::new();
+        for user in 0..clients {
+            crowd.push(self.doors.ask_jetstream(user, requests).await);
+            sleep(Duration::from_millis(20)).await;
+        }
+        crowd
+    }
+}
+
+/// Plays a situation under each limit. Its clients stay for some seconds after it.
+async fn under_limits(name: &str, situation: impl AsyncFn(&mut Scene) -> Vec<Http>) {
+    under(&LIMITS, name, situation).await;
+}
+
+async fn under(limits: &[(usize, usize)], name: &str, situation: impl AsyncFn(&mut Scene) -> Vec<Http>) {
+    for &(limit, subscribers) in limits.iter().filter(|_| is_soak()) {
+        raise_file_limit();
+        let Some(cgroup) = Cgroup::new(limit) else {
+            return skip("a cgroup needs root");
+        };
+        let lab = Lab::default();
+        let a = lab
+            .node("a")
+            .with_integration()
+            .with_nats()
+            .in_cgroup(&cgroup.0)
+            .start()
+            .await;
+        let b = lab.node("b").with_integration().seed(a.mesh()).start().await;
+        wait_until_linked(&[&a, &b]).await;
+        let mut peak = 0;
+        tokio::select! {
+            () = play(&a, &b, subscribers, &situation) => {}
+            () = async {
+                loop {
+                    peak = peak.max(cgroup.used());
+                    sleep(Duration::from_millis(20)).await;
+                }
+            } => {}
+        }
+        println!("{name}: {} of {} MiB", peak / MIB, limit / MIB);
+        assert!((MIB..limit).contains(&peak), "{name}");
+        let found = a.run("doctor").await.stdout;
+        assert!(found.contains(&format!("it may use {} MiB", limit / MIB)), "{found}");
+    }
+}
+
+async fn play(a: &Process, b: &Process, subscribers: usize, situation: &impl AsyncFn(&mut Scene) -> Vec<Http>) {
+    let mut scene = Scene {
+        doors: Doors::of_process(a),
+        subscribers,
+        publishers: [a.client().await, b.client().await],
+        reader: a.client().await.subscribe(&["events/awake"]).await,
+        batches: 0,
+    };
+    let _crowd = situation(&mut scene).await;
+    for _ in 0..50 {
+        scene.publish(["other".to_owned()], TICK_BYTES).await;
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_few_clients_stall_on_much() {
+    for (protocol, users, messages) in [
+        ("WebSocket without credit", 6, (100, 100_000)),
+        ("HTTP", 100, (50, 60_000)),
+        ("NATS", 130, (100, 30_000)),
+        ("HTTP", 2_000, (20, 10_000)),
+    ] {
+        let name = format!("{users} by {protocol}");
+        under_limits(&name, async |scene| scene.stall(protocol, users, messages).await).await;
+    }
+}
+
+#[tokio::test]
+async fn clients_of_jetstream_stall() {
+    let gets = Vec::from_iter((1..=12).map(|seq| ("DIRECT.GET.JS", format!(r#"{{"seq":{seq}}}"#))));
+    let consumer = |marks| {
+        let config = format!(r#"{{"config":{{"ack_policy":"none","deliver_subject":"to.USER"{marks}}}}}"#);
+        vec![("CONSUMER.CREATE.JS", config)]
+    };
+    // Each work group holds at least one message, whatever its size.
+    for (name, messages, clients, requests) in [
+        ("gets", (12, 800_000), 60, gets),
+        (
+            "ordered consumers",
+            (12, 800_000),
+            250,
+            consumer(r#","num_replicas":1,"mem_storage":true"#),
+        ),
+        ("work groups", (100, 50_000), 250, consumer("")),
+    ] {
+        under_limits(name, async |scene| {
+            scene.stall_at_jetstream(messages, clients, &requests).await
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn one_client_asks_for_the_last_messages_many_times() {
+    under_limits("last:N", async |scene| {
+        scene.publish((0..100).map(|_| "board".to_owned()), 60_000).await;
+        let mut page = scene.doors.web_socket("/v1/socket").await;
+        for id in 0..256 {
+            let fields = r#""patterns":["events/board"],"from":"last:100","credit":1"#;
+            page.send_frame(&format!(r#"{{"op":"subscribe","id":"{id}",{fields}}}"#))
+                .await;
+        }
+        // Until half of them have a message. The node may end those that have.
+        let mut delivered = 0;
+        while delivered < 128 {
+            delivered += usize::from(page.frame().await.starts_with(r#"{"op":"deliver""#));
+        }
+        vec![page]
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn all_admitted_clients_stall_in_256_mib() {
+    all_admitted_clients_stall(LIMITS[0]).await;
+}
+
+#[tokio::test]
+async fn all_admitted_clients_stall_in_1_gib() {
+    all_admitted_clients_stall(LIMITS[1]).await;
+}
+
+async fn all_admitted_clients_stall(limit: (usize, usize)) {
+    for protocol in crate::crowd::PROTOCOLS {
+        for messages @ (_, bytes) in [(40, 2_000), (3, 60_000)] {
+            let name = format!("all by {protocol}, messages of {bytes} bytes");
+            under(&[limit], &name, async |scene| {
+                scene.stall(protocol, scene.subscribers, messages).await
+            })
+            .await;
+        }
+    }
+}
