@@ -533,6 +533,27 @@ async fn the_last_messages_of_two_nodes_come_in_order_without_memory_for_them() 
 }
 
 #[tokio::test]
+async fn a_replay_of_the_last_messages_loses_none_that_come_while_it_waits_for_memory() {
+    let lab = Lab::default();
+    let nodes = lab.two_embedded().await;
+    let server = Server::serve(lab, nodes[0].clone(), nowhere::endpoints(&nodes[0]));
+    server.node.client_memory().set_limit(BUDGET);
+    for (topic, source) in ["own", "of_peer"].into_iter().zip(&nodes) {
+        let draft = |number: usize| Draft::new(Topic::new(topic).unwrap(), "e").text(number.to_string());
+        let publish = |number| drop(source.publish(Instance::Events, &draft(number)).unwrap());
+        (0..5).for_each(publish);
+        let held = [(); 2].map(|()| server.node.client_memory().output.count(BUDGET));
+        let reader = Client::connect(server.http).await.with_token(&owner());
+        let mut reader = reader.subscribe_from(&[&format!("events/{topic}")], "last:3").await;
+        (5..40).for_each(publish);
+        drop(held);
+        for number in 2..40 {
+            assert_eq!(reader.message().await.text(), number.to_string(), "{topic}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn replays_without_credit_are_ended_for_those_that_wait_and_their_socket_stays() {
     let server = server().await;
     let draft = Draft::new(Topic::new("large").unwrap(), "e").text("x".repeat(LARGE_BYTES / 10));

@@ -1,10 +1,10 @@
 //! Keeps the last N messages of a round. While memory for clients is short, it keeps only their places, and they are read again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, Gap, GapCause, Reservation};
+use bellwether_broker::{Delivery, Gap, GapCause, Position, Reservation};
 use bellwether_message::{Envelope, Instance, Source};
 
 use super::feed::Feed;
@@ -17,6 +17,8 @@ pub(super) type Place = (Arc<Source>, u64);
 
 pub(super) struct LastMessages {
     count: usize,
+    /// The last seq of each feed that counts, where that is known.
+    pub(super) ends: BTreeMap<Arc<Source>, u64>,
     pub(super) places: VecDeque<Place>,
     /// The messages at these places, unless there was no memory for them.
     pub(super) messages: Option<VecDeque<Envelope>>,
@@ -29,11 +31,18 @@ impl LastMessages {
     pub(super) fn new(count: usize, reserved: Option<Reservation>) -> Self {
         Self {
             count,
+            ends: BTreeMap::new(),
             places: VecDeque::new(),
             messages: Some(VecDeque::new()),
             bytes: 0,
             reserved,
         }
+    }
+
+    /// Counts only the messages before these positions of the subscription. However long the replay waits, it owes all later ones.
+    pub(super) fn end_before(&mut self, positions: Vec<Position>) {
+        let end = |position: Position| Some((position.source, position.live_from? - 1));
+        self.ends = positions.into_iter().filter_map(end).collect();
     }
 
     pub(super) fn push(&mut self, message: Envelope) {

@@ -85,7 +85,10 @@ impl<'a> Run<'a> {
             true => Box::pin(self.search(from)).await?,
             false => self.begin(from).await?,
         }
-        if anchor.is_some() {
+        if let Some(anchor) = &anchor {
+            if let Some(last) = &mut self.last {
+                last.end_before(anchor.positions());
+            }
             self.catch_up().await?;
         }
         self.locator.find_late_pieces(&mut self.plan).await;
@@ -211,7 +214,9 @@ impl<'a> Run<'a> {
     async fn catch_up(&mut self) -> Result<(), Unsubscribed> {
         for _ in 0..MAX_ROUNDS {
             let before = self.replayed;
-            self.round(|_| Some(u64::MAX)).await?;
+            let ends = self.last.as_ref().map(|last| last.ends.clone()).unwrap_or_default();
+            self.round(|source| ends.get(source).copied().or(Some(u64::MAX)))
+                .await?;
             if let Some(last) = self.last.take() {
                 Box::pin(self.deliver_last(last)).await?;
                 self.plan.on_last_read();
