@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
+use bellwether_message::token_bucket::TokenBucket;
 
 use crate::limits::{LimitExceeded, Limits};
-use crate::rate_limiter::TokenBucket;
 
 /// Principals that are tracked beside those with a connection or subscription. When full, they are dropped.
 const MAX_ACCOUNTS: usize = 4096;
@@ -68,18 +68,17 @@ impl Account {
         let mut charges = [(counts, messages, "messages"), (sizes, bytes, "bytes")];
         for (bucket, count, unit) in &mut charges {
             let Some(bucket) = bucket else { continue };
-            bucket.refill(now);
-            if !bucket.can_take(*count) {
+            if !bucket.has(*count, now) {
                 return Err(LimitExceeded::Rate {
-                    limit: bucket.per_second(),
+                    limit: bucket.rate(),
                     unit,
-                    retry_in: bucket.time_until(*count),
+                    retry_in: bucket.time_until(*count, now),
                 });
             }
         }
         for (bucket, count, _) in &mut charges {
             if let Some(bucket) = bucket {
-                bucket.take(*count);
+                bucket.spend(*count, now);
             }
         }
         Ok(())
@@ -87,22 +86,17 @@ impl Account {
 
     /// Time until a message of this size is within the rates.
     pub(crate) fn time_until(&self, bytes: u64, now: Duration) -> Duration {
-        let mut rates = self.rates.lock();
-        let Rates { messages, bytes: sizes } = &mut *rates;
-        let waits = [(messages, 1), (sizes, bytes)]
-            .into_iter()
-            .filter_map(|(bucket, count)| {
-                let bucket = bucket.as_mut()?;
-                bucket.refill(now);
-                (!bucket.can_take(count)).then(|| bucket.time_until(count))
-            });
-        waits.max().unwrap_or_default()
+        let rates = self.rates.lock();
+        let wait = |bucket: &Option<TokenBucket>, count| bucket.as_ref().map(|bucket| bucket.time_until(count, now));
+        wait(&rates.messages, 1)
+            .max(wait(&rates.bytes, bytes))
+            .unwrap_or_default()
     }
 }
 
 /// The allowance of one second can be used at once.
 fn full_bucket(per_second: u64) -> TokenBucket {
-    TokenBucket::new(per_second, per_second)
+    TokenBucket::per_second(per_second, per_second)
 }
 
 /// Changes a rate. The remaining allowance stays, up to the new maximum, so that a change does not refill it.

@@ -53,6 +53,7 @@ pub mod dead_letter;
 pub mod json;
 pub mod leb128;
 pub mod planted;
+pub mod token_bucket;
 
 pub mod views;
 

@@ -19,6 +19,7 @@ use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS, key};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
+use bellwether_message::token_bucket::TokenBucket;
 #[doc(inline)]
 pub use bellwether_message::views::{NewSilence, Selector, Silence, SilenceChange, SilenceState};
 use bellwether_message::{Epoch, NodeId, Source};
@@ -36,7 +37,6 @@ use self::silences::{MergedHosts, Records};
 use crate::integration::PublishTypedError;
 #[doc(hidden)]
 pub use crate::rules::alert_book::named;
-use crate::rules::budget::Budget;
 use crate::rules::common_cause::mark_followers;
 #[doc(hidden)]
 pub use crate::rules::common_cause::{COMMON_CAUSE, common_cause, precedence};
@@ -50,10 +50,12 @@ pub use crate::rules::silences::SilenceError;
 pub(crate) const SHARED_AS: &str = "alerts";
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
 /// of them, so without a budget, the alerts about an overload would add to it.
-const SHARING: Budget = Budget::new(Duration::from_millis(10), 0);
+const SHARING: TokenBucket = TokenBucket::one_in(Duration::from_millis(10), 0);
+/// Longest pause of sharing. Nodes of earlier releases have no budgets, and must not silence this node for ever.
+const MAX_SHARING_PAUSE: Duration = Duration::from_secs(300);
 /// Records of alerts that the disk has refused, which a node sends at once: as many as one request of Prometheus has, then ten
 /// in a second. Further records follow when the nodes compare their digests.
-const SHARING_UNSTORED: Budget = Budget::new(Duration::from_millis(100), 256);
+const SHARING_UNSTORED: TokenBucket = TokenBucket::one_in(Duration::from_millis(100), 257);
 
 /// The alerts known to a node, collected from the instance `alerts` of the whole mesh. Collection begins when the
 /// integration is first enabled, and includes earlier alerts that other nodes know or still keep.
@@ -73,8 +75,8 @@ pub(crate) struct AlertsState {
     book: Mutex<AlertBook>,
     /// Locked before `book`.
     own: Mutex<OwnMessages>,
-    sharing: Mutex<Budget>,
-    sharing_unstored: Mutex<Budget>,
+    sharing: Mutex<TokenBucket>,
+    sharing_unstored: Mutex<TokenBucket>,
     /// Locked before `book`.
     merged: Mutex<MergedHosts>,
     /// What the [`Keeper`] knows. Locked before `own`.
@@ -161,20 +163,26 @@ impl AlertsState {
     /// Everything that this node knows, to be published.
     pub(crate) fn take_for_sharing(&self) -> Vec<SharedRecord> {
         let records = self.share();
-        self.sharing.lock().spend(records.len(), self.now());
+        self.pay_for(&records, self.now());
         records
+    }
+
+    fn pay_for(&self, records: &[SharedRecord], now: Duration) {
+        let mut sharing = self.sharing.lock();
+        sharing.spend(records.len() as u64, now);
+        sharing.fill_within(MAX_SHARING_PAUSE, now);
     }
 
     /// Whether the records that this node has sent and received are paid for.
     pub(crate) fn may_share(&self) -> bool {
-        self.sharing.lock().allows(self.now())
+        self.sharing.lock().has(1, self.now())
     }
 
     /// Adds the records of another node, or of the file. The latter count for the budget, too: when all nodes start
     /// together, each then hears the records of the first before it would send its own.
     pub(crate) fn learn(&self, records: Vec<SharedRecord>) {
         let now = self.now();
-        self.sharing.lock().spend(records.len(), now);
+        self.pay_for(&records, now);
         let mut book = self.book.lock();
         for record in records {
             book.learn(record, now);

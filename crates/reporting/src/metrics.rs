@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::RegisterState;
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{Draft, NodeId};
 use bellwether_text::excerpt;
 
@@ -23,7 +24,6 @@ use self::thresholds::THRESHOLDS;
 pub use self::thresholds::ThresholdReach;
 use crate::alerts::AlertsPart;
 use crate::context::Part;
-use crate::rules::budget::Budget;
 #[doc(inline)]
 pub use crate::rules::series::{Gauge, GaugeKind};
 use crate::rules::series::{Limit, MAX_SERIES, OwnSeries, Pace, Report, SeriesTable, Summary};
@@ -38,7 +38,7 @@ pub use crate::rules::threshold::{Threshold, ThresholdScope};
 /// The node's own series. They have a table of their own, so that no program displaces them.
 const MAX_OWN_SERIES: usize = 2_048;
 /// Alerts that are raised by the report itself. Further alerts wait for the next check, up to a second.
-const ANNOUNCING: Budget = Budget::new(Duration::from_millis(100), 32);
+const ANNOUNCING: TokenBucket = TokenBucket::one_in(Duration::from_millis(100), 33);
 
 pub(crate) type MetricsPart = Part<Metrics, AlertsPart>;
 
@@ -54,7 +54,7 @@ struct Tables {
     /// The changes of the register at which the engine was given the thresholds of the mesh.
     shared_at: Option<u64>,
     alerting: Alerting,
-    announcing: Budget,
+    announcing: TokenBucket,
     reached: Option<Reached>,
 }
 

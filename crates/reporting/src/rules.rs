@@ -21,7 +21,6 @@
 //! - [`keeping`]: when a node publishes a problem as an alert.
 //! - `silences`, `paging`: the bounds of silences, and which alerts they and the routes of on-call services select.
 //! - `common_cause`: the alerts that page as one incident.
-//! - [`budget`]: keeps the work for alerts at a fixed rate.
 //! - [`breaker`]: a circuit breaker.
 //! - [`subscription_health`]: the health of store subscriptions, from the events that their proxies report.
 //! - [`store_settings`]: the settings by which each store is monitored.
@@ -54,7 +53,6 @@ pub mod threshold;
 pub mod units;
 
 pub mod alert_book;
-pub mod budget;
 pub(crate) mod common_cause;
 #[doc(hidden)]
 pub mod keeping;

@@ -18,6 +18,7 @@ use bellwether_catalogue::families::health::{ComponentHealth, NodeStatus};
 use bellwether_catalogue::field::Object;
 use bellwether_config::{CheckKind, CheckSettings};
 use bellwether_lock::Mutex;
+use bellwether_message::token_bucket::TokenBucket;
 #[doc(inline)]
 pub use bellwether_message::views::{
     HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags,
@@ -33,14 +34,13 @@ pub(crate) use self::file::write_last;
 use crate::alerts::AlertsPart;
 use crate::alerts::silences::OwnProfile;
 use crate::context::Part;
-use crate::rules::budget::Budget;
 use crate::rules::services::{Cards, CheckAlert, MAX_ENTRIES, Refused, Report, ServiceTable, Stop};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// The grace of a declared job is part of its deadline, and a failed run stays failed. So its alert waits only for the next tick.
 const JOB_ALERT_AFTER: Duration = Duration::from_millis(100);
 /// Log lines about reports that the table refuses.
-const LOGGING: Budget = Budget::new(Duration::from_secs(600), 0);
+const LOGGING: TokenBucket = TokenBucket::one_in(Duration::from_secs(300), 0);
 
 pub(crate) type ServicesPart = Part<ServicesState, AlertsPart>;
 
@@ -54,7 +54,7 @@ pub(crate) struct ServicesState {
     /// The stops that other nodes have not been told yet, with their times.
     stops: Mutex<Vec<(Stop, Duration)>>,
     file: Mutex<ServicesFile>,
-    logging: Mutex<Budget>,
+    logging: Mutex<TokenBucket>,
 }
 
 impl Default for ServicesState {

@@ -300,7 +300,7 @@ fn the_sessions_of_a_principal_share_its_limits() {
     let fast = Err(LimitExceeded::Rate {
         limit: 2,
         unit: "messages",
-        retry_in: Duration::from_nanos(500_000_001),
+        retry_in: Duration::from_millis(500),
     });
     assert_eq!(first.spend(10, Duration::ZERO), fast);
     drop((first, second));

@@ -22,8 +22,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{Epoch, Instance, NodeId, Place};
-use bellwether_protocol::copies::{self as rules, Holding, Pace};
+use bellwether_protocol::copies::{self as rules, Holding};
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_store::{CopyMetrics, Disk, FeedLog, layout};
@@ -63,7 +64,8 @@ pub(crate) struct Copies {
     /// Copies on this node's disk, by instance and writer.
     kept: Mutex<BTreeMap<(Instance, NodeId), Kept>>,
     holders: Holders,
-    pace: Mutex<Pace>,
+    /// Bounds the rate at which this node reads histories, all of them together.
+    pace: Mutex<TokenBucket>,
     histories: Semaphore,
     /// Bytes of histories that were read for other nodes.
     pub(crate) history_bytes: AtomicU64,
@@ -87,7 +89,7 @@ impl Copies {
             settings,
             kept: Mutex::default(),
             holders: Holders::default(),
-            pace: Mutex::default(),
+            pace: Mutex::new(TokenBucket::per_second(rules::HISTORY_BYTES_PER_SECOND, 0)),
             histories: Semaphore::new(MAX_HISTORIES),
             history_bytes: AtomicU64::new(0),
             lacking: Mutex::default(),
@@ -214,7 +216,9 @@ impl Copies {
     /// Records that a part of a history was read. Returns how long to wait before the next.
     fn pace(&self, bytes: usize, now: Duration) -> Duration {
         self.history_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.pace.lock().take(bytes as u64, now)
+        let mut pace = self.pace.lock();
+        pace.spend(bytes as u64, now);
+        pace.time_until(0, now)
     }
 
     /// Records that other nodes have messages of this node from epoch `first` on that its disk lacks, before epoch

@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_store::states::ALERTS;
 use bellwether_store::{DiskHealth, StateFile, read_records};
 use serde_json::value::RawValue;
@@ -16,12 +17,11 @@ use super::AlertsState;
 use crate::context::FileWork;
 use crate::context::records::{decode, encode};
 use crate::rules::alert_book::SharedRecord;
-use crate::rules::budget::Budget;
 
 /// Shortest time between two writes, also after one that has failed.
 const PAUSE: Duration = Duration::from_secs(10);
 /// Records that are written: 100 in a second. A large file is written less often.
-const WRITING: Budget = Budget::new(Duration::from_millis(10), 0);
+const WRITING: TokenBucket = TokenBucket::one_in(Duration::from_millis(10), 0);
 
 #[derive(Debug)]
 pub(crate) struct AlertsFile {
@@ -31,7 +31,7 @@ pub(crate) struct AlertsFile {
     written: Option<u64>,
     /// When the last write began.
     tried_at: Option<Instant>,
-    budget: Budget,
+    budget: TokenBucket,
     /// Returns the version of the written records; `None` if it has failed.
     writing: Option<JoinHandle<Option<u64>>>,
 }
@@ -70,7 +70,7 @@ impl AlertsFile {
         let (version, records) = state.version();
         let is_changed = self.written.map_or(records > 0, |written| written != version);
         let is_too_soon = self.tried_at.is_some_and(|at| at.elapsed() < PAUSE);
-        if !is_changed || is_too_soon || !self.budget.take(records, state.now()) {
+        if !is_changed || is_too_soon || !self.budget.take(records as u64, state.now()) {
             return;
         }
         self.tried_at = Some(Instant::now());

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_catalogue::alert::PAGED_AS;
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{NodeId, Severity};
 use bellwether_problems::{About, Course, Kind, Problem};
 use serde_json::{Map, Value, json};
@@ -18,12 +19,11 @@ pub(crate) use self::messages::{Audience, NODE_RECOVERED};
 use crate::alerts::AlertsPart;
 use crate::context::LivingMembers;
 use crate::rules::alert_book::{MAX_ALERTS, MAX_KEY_BYTES, Ongoing};
-use crate::rules::budget::Budget;
 use crate::rules::keeping::{Cause, Held, Listed, Situation, Step};
 use crate::rules::peer_troubles::turn;
 
-/// Alerts of one kind that a node raises: 32 at once, then one a second. Further alerts wait.
-const RAISING: Budget = Budget::new(Duration::from_secs(1), 32);
+/// Alerts of one kind that a node raises: 33 at once, then one a second. Further alerts wait.
+const RAISING: TokenBucket = TokenBucket::one_in(Duration::from_secs(1), 33);
 /// Problems of one kind that are followed, and ends that wait. A further problem takes the place of a problem that has had
 /// its alert; if there is none, it is dropped, as are further ends.
 const MAX_OF_KIND: usize = MAX_ALERTS;
@@ -65,7 +65,7 @@ pub(super) struct Kept {
     over_since: BTreeMap<String, Duration>,
     /// Takes the place of the book at a node that does not collect alerts.
     published: BTreeMap<String, OpenAlert>,
-    budget: Budget,
+    budget: TokenBucket,
 }
 
 impl Default for Kept {

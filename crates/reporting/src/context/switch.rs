@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bellwether_config::IntegrationSettings;
 use bellwether_lock::Mutex;
+use bellwether_message::token_bucket::TokenBucket;
 use tokio::sync::watch;
 
 use super::intervals::Intervals;
-use crate::rules::budget::Budget;
 
 /// Log lines about broadcasts that have failed. Further failures are only counted.
-const LOGGING: Budget = Budget::new(Duration::from_secs(60), 4);
+const LOGGING: TokenBucket = TokenBucket::one_in(Duration::from_secs(60), 5);
 
 /// State of the integration, kept while the node runs.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct IntegrationState {
     was_enabled: AtomicBool,
     pub(crate) published: AtomicU64,
     pub(crate) failed: AtomicU64,
-    pub(crate) logging: Mutex<Budget>,
+    pub(crate) logging: Mutex<TokenBucket>,
 }
 
 impl IntegrationState {

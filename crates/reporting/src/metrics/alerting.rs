@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bellwether_catalogue::families::metrics::MetricAlert;
 use bellwether_catalogue::{NodeName, Number};
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{Digest, NodeId};
 use bellwether_problems::{Kind, Problem};
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,6 @@ use super::{MetricsPart, Tables};
 use crate::alerts::OpenAlert;
 use crate::context::LivingMembers;
 use crate::rules::alert_book::FINGERPRINT;
-use crate::rules::budget::Budget;
 use crate::rules::series::{Pace, UNKNOWN_INTERVAL};
 use crate::rules::services::names_one_host;
 use crate::rules::threshold::{
@@ -28,7 +28,7 @@ const NAMED_BYTES: usize = 600;
 /// Series in the title of an alert.
 const IN_TITLE: usize = 3;
 /// How often an alert is published again with other series.
-const UPDATING: Budget = Budget::new(Duration::from_secs(60), 4);
+const UPDATING: TokenBucket = TokenBucket::one_in(Duration::from_secs(60), 5);
 /// Time after its start in which a node is given the thresholds that are not in its configuration.
 const RULES_SET_WITHIN: Duration = Duration::from_secs(10);
 /// A node is found absent within this time, in which its programs may have moved already.
@@ -44,7 +44,7 @@ pub(super) const LEVELS: [ThresholdSeverity; 2] = [ThresholdSeverity::Critical, 
 #[derive(Debug, Default)]
 pub(super) struct Alerting {
     /// Its own alerts whose series the engine has.
-    followed: BTreeMap<String, Budget>,
+    followed: BTreeMap<String, TokenBucket>,
     /// Since when the reporters of other alerts are absent.
     absent_since: BTreeMap<String, Duration>,
 }

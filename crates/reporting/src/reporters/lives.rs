@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_mesh::{Life, Member, MemberLife, MemberState, Mesh};
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{NodeId, Severity, Source, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
@@ -14,7 +15,6 @@ use crate::alerts::{AlertState, AlertView, COMMON_CAUSE, Keeper};
 use crate::context::Context;
 use crate::reporters::ReportersPart;
 use crate::reporters::members::{is_about_carrier, needed_carriers};
-use crate::rules::budget::Budget;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// A node that has just started gives members that stopped before it this long, because the whole mesh may be starting.
@@ -26,7 +26,7 @@ const TOGETHER_WITHIN: Duration = Duration::from_secs(120);
 /// An ephemeral member is remembered for this long after it has gone, since its last alerts may still be on their way.
 const KEEP_EPHEMERAL: Duration = Duration::from_secs(60);
 /// Alerts that are searched for those about forgotten members: 500 in a second.
-const SEARCHING: Budget = Budget::new(Duration::from_millis(2), 0);
+const SEARCHING: TokenBucket = TokenBucket::one_in(Duration::from_millis(2), 0);
 /// Interval at which the alerts are searched for those of nodes that went while no node was watching.
 const SEARCH_UNKNOWN_EVERY: Duration = Duration::from_secs(60);
 /// Time in which a node has counted the crashes of a member itself.
@@ -73,7 +73,7 @@ pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
         // Looking at all alerts takes long, so that is done only when there is something new.
         let (version, records) = node.known_alerts().version();
         let present = (forgotten, version);
-        if checked.as_ref() != Some(&present) && searching.take(records, node.uptime()) {
+        if checked.as_ref() != Some(&present) && searching.take(records as u64, node.uptime()) {
             let gone = BTreeSet::from_iter(present.0.iter().map(NodeId::as_str));
             node.keeper()
                 .end_with(&gone, |member| gone.contains(member) && !with_notice.contains(member));

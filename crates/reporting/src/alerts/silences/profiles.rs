@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_mesh::Mesh;
+use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::views::Service;
 
 use crate::alerts::AlertsPart;
 use crate::context::Context;
-use crate::rules::budget::Budget;
 use crate::rules::paging::Profile;
 
-/// Changes of its profile that a node shares: five at once, then one in 10 s. Every node writes each change to its disk.
-const CHANGING: Budget = Budget::new(Duration::from_secs(10), 5);
+/// Changes of its profile that a node shares: six at once, then one in 10 s. Every node writes each change to its disk.
+const CHANGING: TokenBucket = TokenBucket::one_in(Duration::from_secs(10), 6);
 /// How long the profile of a host is kept that is no member, and has no alert.
 const KEEP_FOR: Duration = Duration::from_mins(10);
 
 /// Shares the profile of this host.
 #[derive(Debug)]
-pub(crate) struct OwnProfile(Budget);
+pub(crate) struct OwnProfile(TokenBucket);
 
 impl Default for OwnProfile {
     fn default() -> Self {
