@@ -15,7 +15,7 @@ const MAX_DATA_DEPTH: usize = 16;
 /// Memory of an entry beside its texts, with its places in the maps and its topic.
 const ENTRY_BYTES: usize = 256;
 /// Number of [buckets](Room::bucket).
-const BUCKETS: u32 = 1024;
+pub(super) const BUCKETS: u32 = 1024;
 
 /// The key by which Phoenix clients tell the connections of one person apart.
 pub(super) const REFERENCE: &str = "phx_ref";

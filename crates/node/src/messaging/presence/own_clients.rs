@@ -140,6 +140,7 @@ impl OwnClients {
         let mut answer = Answer {
             version: since.unwrap_or(self.version),
             has_gap: since.is_none(),
+            reads_bits: true,
             ..Answer::default()
         };
         let mut bytes = 0;
@@ -148,7 +149,7 @@ impl OwnClients {
                 break;
             }
             answer.version += 1;
-            if question.buckets.contains(&room.bucket()) {
+            if question.wants_changes_in(room) {
                 let entry = self.entry(room, *number);
                 bytes += room.as_str().len() + entry.map_or(0, Entry::bytes);
                 answer.changes.push((room.clone(), *number, entry.cloned()));

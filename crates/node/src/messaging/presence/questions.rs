@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bellwether_message::Epoch;
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Entry, Room};
+use super::entry::{BUCKETS, Entry, Room};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Question {
@@ -13,12 +13,37 @@ pub(super) struct Question {
     pub(super) epoch: Epoch,
     /// The version of the previous answer.
     pub(super) since: Option<u64>,
-    /// The [buckets](Room::bucket) of the rooms whose changes are wanted.
+    /// The [buckets](Room::bucket) of the rooms whose changes are wanted. Empty for a node that
+    /// [reads the bits](Answer::reads_bits).
     pub(super) buckets: BTreeSet<u32>,
+    /// The same buckets, in a size that does not grow with the rooms.
+    #[serde(default)]
+    pub(super) bits: BucketBits,
     /// The rooms of which all entries are wanted.
     pub(super) rooms: Vec<Room>,
     /// Whether the answer may wait for a change.
     pub(super) waits: bool,
+}
+
+impl Question {
+    pub(super) fn wants_changes_in(&self, room: &Room) -> bool {
+        let bucket = room.bucket();
+        self.bits.0[bucket as usize / 64] & 1 << (bucket % 64) != 0 || self.buckets.contains(&bucket)
+    }
+}
+
+/// One bit for each bucket.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct BucketBits([u64; BUCKETS as usize / 64]);
+
+impl FromIterator<u32> for BucketBits {
+    fn from_iter<I: IntoIterator<Item = u32>>(buckets: I) -> Self {
+        let mut bits = Self::default();
+        for bucket in buckets {
+            bits.0[bucket as usize / 64] |= 1 << (bucket % 64);
+        }
+        bits
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -31,6 +56,9 @@ pub(super) struct Answer {
     pub(super) changes: Vec<(Room, u64, Option<Entry>)>,
     /// As many of the wanted rooms as fit.
     pub(super) rooms: Vec<(Room, Vec<Entry>)>,
+    /// Whether the node reads [`Question::bits`]. Nodes of 0.7.0 do not.
+    #[serde(default)]
+    pub(super) reads_bits: bool,
 }
 
 impl Answer {

@@ -2,6 +2,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use bellwether_message::{Epoch, Instance, Topic};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -173,6 +175,7 @@ fn a_person_who_runs_through_rooms_holds_few_places() {
         epoch: Epoch(1),
         since: None,
         buckets: [].into(),
+        bits: Default::default(),
         rooms,
         waits: false,
     });
@@ -189,6 +192,10 @@ struct Nodes {
     /// The rooms of the changes that were sent.
     sent: Vec<Room>,
     refusals: usize,
+    /// Bytes of all questions.
+    asked_bytes: usize,
+    /// The fields of questions and answers that the other side does not know.
+    unknown_fields: &'static [&'static str],
 }
 
 impl Nodes {
@@ -211,7 +218,9 @@ impl Nodes {
         let end = self.now + time;
         while self.now < end {
             for (node, serial, question) in self.views.take_questions(self.now) {
-                let answer = self.clients.get(&node).map(|clients| clients.answer(&question));
+                self.asked_bytes += serde_json::to_vec(&question).unwrap().len();
+                let (question, clients) = (self.as_read(&question), self.clients.get(&node));
+                let answer = clients.map(|clients| self.as_read(&clients.answer(&question)));
                 self.refusals += usize::from(answer.is_none());
                 let changes = answer.iter().flat_map(|answer| &answer.changes);
                 self.sent.extend(changes.map(|(room, ..)| room.clone()));
@@ -221,6 +230,13 @@ impl Nodes {
             self.now += BATCH;
             assert!(self.views.tick(self.now).is_continue());
         }
+    }
+
+    fn as_read<T: Serialize + DeserializeOwned>(&self, written: &T) -> T {
+        let mut json = serde_json::to_value(written).unwrap();
+        let fields = json.as_object_mut().unwrap();
+        fields.retain(|field, _| !self.unknown_fields.contains(&field.as_str()));
+        serde_json::from_value(json).unwrap()
     }
 
     /// The number of entries in a watched room, and its missing nodes.
@@ -267,6 +283,30 @@ fn a_node_sends_only_watched_changes_and_all_again_after_too_many() {
     }
     nodes.run_for(2 * BATCH);
     assert_eq!((nodes.sent.len(), nodes.list(&watched)), (1, (2, json!([]))));
+}
+
+#[test]
+fn a_further_room_is_asked_for_in_few_bytes_however_many_are_watched() {
+    let mut nodes = Nodes::new(&["a"], &[]);
+    let mut watch = |topic: usize| nodes.views.watch(&room(&topic.to_string()), Duration::ZERO);
+    let _watchers = Vec::from_iter((0..3_000).map(&mut watch));
+    nodes.run_for(10 * BATCH);
+    nodes.at("a").enter(&room("new"), "ann", Data::default()).unwrap();
+    let (_watcher, before) = (nodes.views.watch(&room("new"), nodes.now), nodes.asked_bytes);
+    nodes.run_for(BATCH);
+    assert_eq!(nodes.list(&room("new")), (1, json!([])));
+    assert!(nodes.asked_bytes - before < 500, "{}", nodes.asked_bytes - before);
+}
+
+#[test]
+fn changes_arrive_if_either_node_does_not_know_the_bits() {
+    let mut nodes = Nodes::new(&["a"], &[]);
+    nodes.unknown_fields = &["bits", "reads_bits"];
+    let _watcher = nodes.views.watch(&room("r"), nodes.now);
+    nodes.run_for(2 * BATCH);
+    nodes.at("a").enter(&room("r"), "ann", Data::default()).unwrap();
+    nodes.run_for(BATCH);
+    assert_eq!(nodes.list(&room("r")), (1, json!([])));
 }
 
 #[test]

@@ -45,6 +45,8 @@ struct Asked {
     epoch: Epoch,
     /// The version of its last answer. `None` while nothing is known.
     version: Option<u64>,
+    /// What its last answer has [said](Answer::reads_bits).
+    reads_bits: bool,
     /// The rooms that it has yet to send.
     lacking: BTreeSet<Room>,
     /// The rooms that did not fit, each with the time at which it is asked for again.
@@ -106,10 +108,12 @@ impl Views {
                 Some(_) => asked.lacking.iter().take(ROOMS_AT_ONCE).cloned().collect(),
                 None => self.rooms.keys().take(ROOMS_AT_ONCE).cloned().collect(),
             };
+            let buckets = || self.buckets.keys().copied();
             let question = Question {
                 epoch: asked.epoch,
                 since: asked.version,
-                buckets: self.buckets.keys().copied().collect(),
+                buckets: buckets().filter(|_| !asked.reads_bits).collect(),
+                bits: buckets().collect(),
                 waits: rooms.is_empty() && asked.failing_since.is_none(),
                 rooms,
             };
@@ -131,6 +135,7 @@ impl Views {
             Err(reason) => return asked.on_failure(reason, now),
         };
         (asked.version, asked.failing_since) = (Some(answer.version), None);
+        asked.reads_bits = answer.reads_bits;
         if answer.has_gap {
             asked.lacking = self.rooms.keys().cloned().collect();
             asked.postponed.clear();
@@ -228,6 +233,7 @@ impl Asked {
         Self {
             epoch,
             version: None,
+            reads_bits: false,
             lacking: BTreeSet::new(),
             postponed: BTreeMap::new(),
             open: None,
