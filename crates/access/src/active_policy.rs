@@ -227,7 +227,7 @@ impl ActivePolicy {
         VerifiedToken {
             name: claims.name.as_str().into(),
             rights: Rights {
-                rules: Some(Arc::new(Rules::new(&grant))),
+                rules: Some(Arc::new(Rules::new(&grant).of_user(claims.maker.is_some()))),
                 limits,
             },
             claims: claims.clone(),

@@ -1,5 +1,6 @@
 //! An authenticated client.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bellwether_catalogue::alert::{named_severity_topic, severity_topic};
@@ -198,6 +199,28 @@ impl Caller {
     pub fn may_subscribe(&self, instance: Instance, pattern: &Pattern) -> Result<Coverage, Denied> {
         let request = AccessRequest::Subscribe(instance, pattern);
         self.require(request, Action::Subscribe, Some((instance, pattern.as_str())))
+    }
+
+    /// The patterns to subscribe to, if the caller [may subscribe](Self::may_subscribe) to each of these. Those of a user are narrowed
+    /// to its permissions, so that its node does not fetch, count and replay the messages of others.
+    ///
+    /// # Errors
+    /// [`Denied`] if it may not.
+    #[doc(hidden)]
+    pub fn narrow(&self, instance: Instance, patterns: Vec<Pattern>) -> Result<Vec<Pattern>, Denied> {
+        let (rules, mut narrowed) = (self.user_name().and_then(|_| self.rules()), BTreeSet::new());
+        for pattern in &patterns {
+            let parts = match (self.may_subscribe(instance, pattern)?, &rules) {
+                (_, None) => continue,
+                (Coverage::All, _) => vec![pattern.clone()],
+                (Coverage::Partial, Some(rules)) => rules.allowed_parts(instance, pattern),
+            };
+            if parts.is_empty() {
+                return Err(self.deny(Action::Subscribe, Some((instance, pattern.as_str()))));
+            }
+            narrowed.extend(parts);
+        }
+        Ok(rules.map_or(patterns, |_| Vec::from_iter(narrowed)))
     }
 
     /// Whether an existing subscription may continue. Once nothing that its patterns match is permitted any more, it

@@ -16,8 +16,10 @@ const MAX_STEPS: usize = 4096;
 
 /// Stands for a level that no pattern names: no topic can have it.
 const OTHER: &str = "";
-/// Stands for a first level that no pattern names, of a topic that the mesh uses itself.
+/// Stands for a level that begins with `$`, and that no pattern names.
 const OTHER_RESERVED: &str = "$\0";
+/// The first token of the subjects on which NATS clients get replies.
+const INBOX: &str = "_INBOX";
 
 /// The part of a pattern's topics that a caller may receive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,12 +30,68 @@ pub enum Coverage {
     Partial,
 }
 
-/// Whether a pattern that allows something covers a topic. A wildcard in its first level does not cover reserved
-/// topics.
-pub(crate) fn allows(instance: Instance, pattern: &Pattern, topic: &str) -> bool {
-    let starts_with_wildcard = || matches!(pattern.levels().next(), Some("*" | "+"));
-    let first_level = topic.split(':').next().unwrap_or_default();
-    !(Topic::is_reserved_level(instance, first_level) && starts_with_wildcard()) && pattern.matches(topic)
+/// Says which levels the wildcards of a permission cover. Other levels are allowed only by a permission that names them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Wildcards {
+    pub(crate) instance: Instance,
+    pub(crate) are_of_user: bool,
+}
+
+impl From<Instance> for Wildcards {
+    fn from(instance: Instance) -> Self {
+        let are_of_user = false;
+        Self { instance, are_of_user }
+    }
+}
+
+impl Wildcards {
+    /// They never cover reserved topics. Those of a user also leave out the buckets, JetStream and the replies of NATS clients.
+    fn cover(self, depth: usize, level: &str, is_below_nats: bool) -> bool {
+        match depth {
+            0 => !Topic::is_reserved_level(self.instance, level),
+            1 => !(self.are_of_user && is_below_nats && (level.starts_with('$') || level == INBOX)),
+            _ => true,
+        }
+    }
+
+    /// Whether a permission names each level of a topic or pattern that its wildcards do not cover.
+    fn reach(self, permission: &Pattern, text: &str) -> bool {
+        let mut levels = text.split(':');
+        let first = levels.next().unwrap_or_default();
+        let reaches = |depth, level| {
+            self.cover(depth, level, first == Topic::NATS) || permission.levels().nth(depth) == Some(level)
+        };
+        reaches(0, first) && (!self.are_of_user || levels.next().is_none_or(|second| reaches(1, second)))
+    }
+}
+
+/// Whether a pattern that allows something covers a topic.
+pub(crate) fn allows(wildcards: Wildcards, pattern: &Pattern, topic: &str) -> bool {
+    pattern.matches(topic) && wildcards.reach(pattern, topic)
+}
+
+/// The narrowest pattern that matches all topics of `wanted` that a permission allows. `None` if there are no such topics.
+pub(crate) fn allowed_part(wildcards: Wildcards, permission: &Pattern, wanted: &Pattern) -> Option<Pattern> {
+    let (allowed, wanted) = (Vec::from_iter(permission.levels()), Vec::from_iter(wanted.levels()));
+    let (mut rests, mut common) = ((&allowed[..], &wanted[..]), Vec::new());
+    loop {
+        match rests {
+            ([], []) => break,
+            (["*"], rest @ [_, ..]) | (rest @ [_, ..], ["*"]) => break common.extend(rest),
+            (["*" | "+", one @ ..], [level, other @ ..]) | ([level, one @ ..], ["*" | "+", other @ ..]) => {
+                common.push(*level);
+                rests = (one, other);
+            }
+            ([level, one @ ..], [same, other @ ..]) if level == same => {
+                common.push(*level);
+                rests = (one, other);
+            }
+            _ => return None,
+        }
+    }
+    // If the pattern is too long, so is each topic that it would match.
+    let common = Some(common.join(":")).filter(|common| wildcards.reach(permission, common))?;
+    Pattern::new(&common).ok()
 }
 
 /// The topics that a pattern selects.
@@ -48,7 +106,7 @@ pub(crate) enum Selected {
 
 /// How much of `wanted` is allowed and not denied; `None`: nothing.
 pub(crate) fn coverage(
-    instance: Instance,
+    wildcards: impl Into<Wildcards>,
     (wanted, selected): (&Pattern, Selected),
     allow: &[Pattern],
     deny: &[Pattern],
@@ -57,7 +115,7 @@ pub(crate) fn coverage(
         return None;
     }
     let mut search = Search {
-        instance,
+        wildcards: wildcards.into(),
         selected,
         wanted: wanted.levels().collect(),
         allow: allow.iter().map(|pattern| pattern.levels().collect()).collect(),
@@ -86,6 +144,8 @@ enum MatchState {
 /// How far all patterns have matched.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Progress {
+    /// Whether the only level so far is [`Topic::NATS`].
+    is_below_nats: bool,
     wanted: MatchState,
     allow: Vec<MatchState>,
     deny: Vec<MatchState>,
@@ -94,6 +154,7 @@ struct Progress {
 impl Progress {
     fn start(allow: usize, deny: usize) -> Self {
         Self {
+            is_below_nats: false,
             wanted: MatchState::Matching,
             allow: vec![MatchState::Matching; allow],
             deny: vec![MatchState::Matching; deny],
@@ -109,7 +170,7 @@ struct Findings {
 }
 
 struct Search<'a> {
-    instance: Instance,
+    wildcards: Wildcards,
     selected: Selected,
     wanted: Vec<&'a str>,
     allow: Vec<Vec<&'a str>>,
@@ -145,7 +206,7 @@ impl<'a> Search<'a> {
                 .chain(progress.allow.iter().chain(&progress.deny).copied())
         };
         // If no pattern has further levels to match, longer topics have the same result.
-        if depth < MAX_TOPIC_LEVELS && states().any(|state| state == MatchState::Matching) {
+        if depth < MAX_TOPIC_LEVELS && (progress.is_below_nats || states().any(|state| state == MatchState::Matching)) {
             for level in self.levels_at(depth, &progress) {
                 let next = self.step(depth, &progress, level);
                 self.visit(depth + 1, next);
@@ -167,17 +228,20 @@ impl<'a> Search<'a> {
         let rules = allow.chain(self.deny.iter().zip(&progress.deny));
         let mut levels: BTreeSet<&str> = rules.filter_map(|(levels, state)| named(levels, state)).collect();
         levels.insert(OTHER);
+        if progress.is_below_nats {
+            levels.extend([OTHER_RESERVED, INBOX]);
+        }
         if depth == 0 {
             levels.extend([OTHER_RESERVED, Topic::NATS]);
             if self.selected == Selected::Work {
-                levels.retain(|level| *level != DEAD_LETTERS && !Topic::is_reserved_level(self.instance, level));
+                levels.retain(|level| *level != DEAD_LETTERS && self.wildcards.cover(0, level, false));
             }
         }
         levels
     }
 
     fn step(&self, depth: usize, progress: &Progress, level: &str) -> Progress {
-        let wildcards_match = depth > 0 || !Topic::is_reserved_level(self.instance, level);
+        let wildcards_match = self.wildcards.cover(depth, level, progress.is_below_nats);
         let each = |patterns: &[Vec<&str>], states: &[MatchState], wildcards_match: bool| {
             let pairs = patterns.iter().zip(states);
             pairs
@@ -185,6 +249,7 @@ impl<'a> Search<'a> {
                 .collect()
         };
         Progress {
+            is_below_nats: depth == 0 && level == Topic::NATS,
             wanted: advance(&self.wanted, progress.wanted, depth, level, true),
             allow: each(&self.allow, &progress.allow, wildcards_match),
             deny: each(&self.deny, &progress.deny, true),
@@ -205,9 +270,9 @@ fn is_match(levels: &[&str], state: MatchState, depth: usize) -> bool {
 fn advance(levels: &[&str], state: MatchState, depth: usize, level: &str, wildcards_match: bool) -> MatchState {
     let is_last = levels.len() == depth + 1;
     match (state, levels.get(depth).copied()) {
+        (MatchState::Matched, _) | (MatchState::Matching, Some("*" | "+")) if !wildcards_match => MatchState::Failed,
         (MatchState::Matched, _) => MatchState::Matched,
         (MatchState::Failed, _) | (MatchState::Matching, None) => MatchState::Failed,
-        (MatchState::Matching, Some("*" | "+")) if !wildcards_match => MatchState::Failed,
         (MatchState::Matching, Some("*")) if is_last => MatchState::Matched,
         (MatchState::Matching, Some("*" | "+")) => MatchState::Matching,
         (MatchState::Matching, Some(named)) if named == level => MatchState::Matching,
@@ -291,7 +356,7 @@ mod tests {
         assert_eq!(found, Some(Coverage::Partial));
     }
 
-    const NAMES: [&str; 6] = ["a", "b", "$bw", "$nats", "*", "+"];
+    const NAMES: [&str; 6] = ["a", INBOX, "$bw", "$nats", "*", "+"];
 
     fn any_pattern() -> impl Strategy<Value = Pattern> {
         prop::collection::vec(prop::sample::select(&NAMES[..]), 1..=3).prop_map(|levels| pattern(&levels.join(":")))
@@ -303,7 +368,7 @@ mod tests {
 
     /// Every topic of up to four levels, made of the names above and of others.
     fn topics() -> Vec<String> {
-        let names = ["a", "b", "c", "$bw", "$nats", "$other"];
+        let names = ["a", INBOX, "c", "$bw", "$nats", "$other"];
         let mut all: Vec<String> = names.map(str::to_owned).to_vec();
         let mut last = all.clone();
         for _ in 1..4 {
@@ -325,10 +390,12 @@ mod tests {
             allow in any_patterns(),
             deny in any_patterns(),
             in_events in any::<bool>(),
+            are_of_user in any::<bool>(),
         ) {
             let instance = if in_events { Instance::Events } else { Instance::Metrics };
+            let wildcards = Wildcards { instance, are_of_user };
             let may = |topic: &str| {
-                allow.iter().any(|pattern| allows(instance, pattern, topic))
+                allow.iter().any(|pattern| allows(wildcards, pattern, topic))
                     && !deny.iter().any(|pattern| pattern.matches(topic))
             };
             let (allowed, refused): (Vec<_>, Vec<_>) =
@@ -339,9 +406,26 @@ mod tests {
                 (false, false) => Some(Coverage::Partial),
             };
             prop_assert_eq!(
-                matching(instance, &wanted, &allow, &deny), expected,
+                coverage(wildcards, (&wanted, Selected::Matching), &allow, &deny), expected,
                 "allowed {:?}, refused {:?}", allowed.first(), refused.first()
             );
+        }
+
+        #[test]
+        fn the_allowed_part_of_a_pattern_has_its_allowed_topics_and_none_beyond_the_permission(
+            wanted in any_pattern(),
+            permission in any_pattern(),
+        ) {
+            let wildcards = Wildcards { instance: Instance::Events, are_of_user: true };
+            let (part, mut is_any_allowed) = (allowed_part(wildcards, &permission, &wanted), false);
+            for topic in topics() {
+                let is_in_part = part.as_ref().is_some_and(|part| part.matches(&topic));
+                let is_allowed = wanted.matches(&topic) && allows(wildcards, &permission, &topic);
+                prop_assert!(!is_allowed || is_in_part, "{topic} is not in {part:?}");
+                prop_assert!(!is_in_part || wanted.matches(&topic) && permission.matches(&topic), "{topic} is in {part:?}");
+                is_any_allowed |= is_allowed;
+            }
+            prop_assert_eq!(part.is_some(), is_any_allowed);
         }
     }
 }

@@ -13,7 +13,7 @@ use bellwether_message::{Instance, Pattern, Topic};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use crate::coverage::{Coverage, Selected, allows, coverage};
+use crate::coverage::{Coverage, Selected, Wildcards, allowed_part, allows, coverage};
 use crate::permission::Permission;
 
 /// Prefix of the patterns of queue groups: `$queue:NAME:PATTERN`.
@@ -92,6 +92,7 @@ pub struct Rules {
     look: bool,
     administer: bool,
     administer_endpoints: bool,
+    are_of_user: bool,
 }
 
 /// The permissions and denials of one instance.
@@ -117,7 +118,13 @@ impl Rules {
             look: grant.look,
             administer: grant.administer,
             administer_endpoints: grant.administer_endpoints,
+            are_of_user: false,
         }
+    }
+
+    /// Says whether these are the rules of an application's user, whose [wildcards](Wildcards) cover less.
+    pub(crate) fn of_user(self, are_of_user: bool) -> Self {
+        Self { are_of_user, ..self }
     }
 
     /// Decides whether an action is permitted; `None` if it is not. [`Coverage::Partial`] is only given for patterns,
@@ -125,13 +132,13 @@ impl Rules {
     pub fn evaluate(&self, request: AccessRequest<'_>) -> Option<Coverage> {
         let is_allowed = match request {
             AccessRequest::Publish(instance, topic) => match Topic::new(topic) {
-                Ok(topic) => permits(&self.publish, instance, &[canonical_topic(instance, &topic).as_str()]),
+                Ok(topic) => self.permits(&self.publish, instance, &[canonical_topic(instance, &topic).as_str()]),
                 // An invalid topic is rejected later; this only decides which error the client gets.
-                Err(_) => permits(&self.publish, instance, &[topic]),
+                Err(_) => self.permits(&self.publish, instance, &[topic]),
             },
-            AccessRequest::Receive(instance, topic) => permits(&self.subscribe, instance, &[topic]),
-            AccessRequest::ReceiveAlert(topics) => permits(&self.subscribe, Instance::Alerts, &topics),
-            AccessRequest::ReceiveHealth(topics) => permits(&self.subscribe, Instance::Health, &topics),
+            AccessRequest::Receive(instance, topic) => self.permits(&self.subscribe, instance, &[topic]),
+            AccessRequest::ReceiveAlert(topics) => self.permits(&self.subscribe, Instance::Alerts, &topics),
+            AccessRequest::ReceiveHealth(topics) => self.permits(&self.subscribe, Instance::Health, &topics),
             AccessRequest::Subscribe(instance, pattern) => {
                 return self.coverage(instance, pattern, Selected::Matching);
             }
@@ -146,13 +153,23 @@ impl Rules {
     pub(crate) fn publish_coverage(&self, instance: Instance) -> Option<Coverage> {
         let InstanceRules { allow, deny } = self.publish.get(instance.index())?;
         let everything = Pattern::new("*").ok()?;
-        coverage(instance, (&everything, Selected::Matching), allow, deny)
+        coverage(self.wildcards(instance), (&everything, Selected::Matching), allow, deny)
     }
 
     /// The part of a stream's topics with this pattern that may be published to.
     pub(crate) fn append_coverage(&self, instance: Instance, pattern: &Pattern) -> Option<Coverage> {
         let InstanceRules { allow, deny } = self.publish.get(instance.index())?;
-        coverage(instance, (pattern, Selected::Work), allow, deny)
+        coverage(self.wildcards(instance), (pattern, Selected::Work), allow, deny)
+    }
+
+    /// For each permission to receive, the part of a pattern that it allows. Denials do not count: a pattern has no exceptions.
+    pub(crate) fn allowed_parts(&self, instance: Instance, pattern: &Pattern) -> Vec<Pattern> {
+        let (wildcards, allow) = (self.wildcards(instance), &self.subscribe[instance.index()].allow);
+        Vec::from_iter(
+            allow
+                .iter()
+                .filter_map(|permission| allowed_part(wildcards, permission, pattern)),
+        )
     }
 
     /// The first pattern in an instance that other rules allow, and these rules do not allow as a whole. Denials do not count.
@@ -270,23 +287,29 @@ impl Rules {
         let wanted = canonical_patterns(instance, &inner);
         let parts: Vec<Option<Coverage>> = wanted
             .iter()
-            .map(|wanted| coverage(instance, (wanted, selected), allow, deny))
+            .map(|wanted| coverage(self.wildcards(instance), (wanted, selected), allow, deny))
             .collect();
         match parts.iter().all(|part| *part == Some(Coverage::All)) {
             true => (!parts.is_empty()).then_some(Coverage::All),
             false => parts.iter().any(Option::is_some).then_some(Coverage::Partial),
         }
     }
-}
 
-/// Whether one of the topics by which a message is delivered is allowed, and none is denied.
-fn permits(rules: &[InstanceRules; Instance::COUNT], instance: Instance, topics: &[&str]) -> bool {
-    let Some(InstanceRules { allow, deny }) = rules.get(instance.index()) else {
-        return false;
-    };
-    let is_allowed = |topic: &&str| allow.iter().any(|pattern| allows(instance, pattern, topic));
-    let is_denied = |topic: &&str| deny.iter().any(|pattern| pattern.matches(topic));
-    topics.iter().any(is_allowed) && !topics.iter().any(is_denied)
+    /// Whether one of the topics by which a message is delivered is allowed, and none is denied.
+    fn permits(&self, rules: &[InstanceRules; Instance::COUNT], instance: Instance, topics: &[&str]) -> bool {
+        let Some(InstanceRules { allow, deny }) = rules.get(instance.index()) else {
+            return false;
+        };
+        let wildcards = self.wildcards(instance);
+        let is_allowed = |topic: &&str| allow.iter().any(|pattern| allows(wildcards, pattern, topic));
+        let is_denied = |topic: &&str| deny.iter().any(|pattern| pattern.matches(topic));
+        topics.iter().any(is_allowed) && !topics.iter().any(is_denied)
+    }
+
+    fn wildcards(&self, instance: Instance) -> Wildcards {
+        let are_of_user = self.are_of_user;
+        Wildcards { instance, are_of_user }
+    }
 }
 
 /// The meaning of an alias in a permission.

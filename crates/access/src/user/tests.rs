@@ -100,6 +100,57 @@ fn a_user_keeps_the_denials_of_its_maker_and_gains_nothing_by_its_name_or_an_ope
     }
 }
 
+/// A user of a node without access control, with the same permissions to publish and to subscribe.
+fn user_with(allowed: &str) -> Caller {
+    let (access, _) = backend(Policy::open());
+    let maker = access.authenticate(Credentials::Anonymous, at(0)).unwrap();
+    let token = make(&maker, "ann", allowed, allowed, HOUR).unwrap();
+    access.authenticate(Credentials::Token(&token), at(0)).unwrap()
+}
+
+#[test]
+fn the_wildcards_of_a_user_leave_out_the_buckets_and_replies_of_nats() {
+    let topics = [
+        "$nats:orders:new",
+        "$nats:$KV:flags:a",
+        "$nats:_INBOX:x:1",
+        "a:$KV:_INBOX",
+    ];
+    for (allowed, expected) in [
+        ("events:*", [true, false, false, true]),
+        ("events:$nats:* events:+:+:flags:*", [true, false, false, false]),
+        ("events:$nats:$KV:flags:*", [false, true, false, false]),
+        ("events:$nats:_INBOX:x:*", [false, false, true, false]),
+    ] {
+        let (ann, events) = (user_with(allowed), Instance::Events);
+        let may_subscribe = |topic| ann.may_subscribe(events, &Pattern::new(topic).unwrap()).is_ok();
+        assert_eq!(topics.map(may_subscribe), expected, "{allowed}");
+        assert_eq!(topics.map(|topic| ann.may_receive(events, topic)), expected);
+        assert_eq!(topics.map(|topic| ann.may_publish(events, topic).is_ok()), expected);
+    }
+    let (_, shop) = backend(Policy::closed());
+    assert!(topics.iter().all(|topic| shop.may_receive(Instance::Events, topic)));
+}
+
+#[test]
+fn only_the_patterns_of_a_user_are_narrowed() {
+    let narrow = |caller: &Caller, wanted: &str| {
+        let wanted = wanted.split(' ').map(|text| Pattern::new(text).unwrap());
+        let narrowed = caller.narrow(Instance::Events, wanted.collect()).ok()?;
+        Some(Vec::from_iter(narrowed.iter().map(Pattern::as_str)).join(" "))
+    };
+    let ann = user_with("events:board:1 events:chat:* events:+:ann");
+    for (wanted, expected) in [
+        ("*", Some("+:ann board:1 chat:*")),
+        ("board:* +:1", Some("board:1 board:ann chat:1")),
+        ("chat:+", Some("chat:+")),
+        ("chat:1 orders:1", None),
+    ] {
+        assert_eq!(narrow(&ann, wanted).as_deref(), expected, "{wanted}");
+    }
+    assert_eq!(narrow(&backend(Policy::closed()).1, "* +:1").as_deref(), Some("* +:1"));
+}
+
 #[test]
 fn a_user_ends_with_its_maker_or_by_its_own_block() {
     use AuthenticateError::{Blocked, Expired, Invalid};

@@ -55,7 +55,7 @@ impl OpenSubscription {
     pub(super) async fn open(
         node: &Node,
         session: &Session,
-        patterns: BTreeMap<Instance, Vec<Pattern>>,
+        mut patterns: BTreeMap<Instance, Vec<Pattern>>,
         from: &Beginning,
         filter: SubscriptionFilter,
     ) -> Result<(Self, Subscribed), Refusal> {
@@ -69,10 +69,8 @@ impl OpenSubscription {
             return Err(Refusal::new(Reason::BadField, words));
         }
         let mut permits = Vec::new();
-        for (instance, patterns) in &patterns {
-            for pattern in patterns {
-                session.caller().may_subscribe(*instance, pattern)?;
-            }
+        for (instance, patterns) in &mut patterns {
+            *patterns = session.caller().narrow(*instance, std::mem::take(patterns))?;
             permits.push(session.permit_subscription()?);
         }
         // Before the wait for other nodes, during which the client's previous connection would leave the room.
