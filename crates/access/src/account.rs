@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::token_bucket::TokenBucket;
+use bellwether_message::user_share::USER_PREFIX;
 
 use crate::limits::{LimitExceeded, Limits};
+use crate::user_account::{Held, Tally, UserAccount};
 
 /// Principals that are tracked beside those with a connection or subscription. When full, they are dropped.
 const MAX_ACCOUNTS: usize = 4096;
@@ -16,11 +17,13 @@ const MAX_ACCOUNTS: usize = 4096;
 /// The usage of one principal. Outlives its connections, so that reconnecting does not reset a rate.
 #[derive(Debug)]
 pub(crate) struct Account {
-    connections: Arc<AtomicU32>,
+    pub(crate) connections: Tally,
     /// The connections of all principals.
-    all_connections: Arc<AtomicU32>,
-    subscriptions: Arc<AtomicU32>,
+    all_connections: Tally,
+    subscriptions: Tally,
     rates: Mutex<Rates>,
+    /// Only for an application's user.
+    pub(crate) user: Option<UserAccount>,
 }
 
 #[derive(Debug)]
@@ -30,11 +33,12 @@ struct Rates {
 }
 
 impl Account {
-    fn new(limits: &Limits, all_connections: Arc<AtomicU32>) -> Self {
+    fn new(limits: &Limits, all_connections: Tally, user: Option<UserAccount>) -> Self {
         Self {
-            connections: Arc::default(),
+            connections: Tally::default(),
             all_connections,
-            subscriptions: Arc::default(),
+            subscriptions: Tally::default(),
+            user,
             rates: Mutex::new(Rates {
                 messages: limits.messages_per_second.map(|rate| full_bucket(rate.into())),
                 bytes: limits.bytes_per_second.map(full_bucket),
@@ -43,16 +47,19 @@ impl Account {
     }
 
     /// Adds a connection. `reserve` are allowed beyond the limit.
-    pub(crate) fn add_connection(&self, limit: u32, reserve: u32) -> Result<[Slot; 2], LimitExceeded> {
-        let acquire = |counter, most| Slot::acquire(counter, most).ok_or(LimitExceeded::Connections { limit });
+    pub(crate) fn add_connection(&self, limit: u32, reserve: u32) -> Result<[Held; 2], LimitExceeded> {
+        let acquire =
+            |tally: &Tally, most: u32| tally.hold(1, most as usize).ok_or(LimitExceeded::Connections { limit });
         Ok([
             acquire(&self.connections, limit.saturating_add(reserve))?,
             acquire(&self.all_connections, u32::MAX)?,
         ])
     }
 
-    pub(crate) fn add_subscription(&self, limit: u32) -> Result<Slot, LimitExceeded> {
-        Slot::acquire(&self.subscriptions, limit).ok_or(LimitExceeded::Subscriptions { limit })
+    pub(crate) fn add_subscription(&self, limit: u32) -> Result<Held, LimitExceeded> {
+        self.subscriptions
+            .hold(1, limit as usize)
+            .ok_or(LimitExceeded::Subscriptions { limit })
     }
 
     /// Charges messages with this many bytes together to both rates, or to none if one of them does not allow it. The
@@ -84,6 +91,13 @@ impl Account {
         Ok(())
     }
 
+    /// Charges bytes, also if the rate does not allow them.
+    pub(crate) fn spend_afterwards(&self, bytes: u64, now: Duration) {
+        if let Some(bucket) = &mut self.rates.lock().bytes {
+            bucket.spend(bytes, now);
+        }
+    }
+
     /// Time until a message of this size is within the rates.
     pub(crate) fn time_until(&self, bytes: u64, now: Duration) -> Duration {
         let rates = self.rates.lock();
@@ -107,26 +121,6 @@ fn set_rate(bucket: &mut Option<TokenBucket>, per_second: Option<u64>) {
     }
 }
 
-/// A connection or subscription that counts towards a limit until it is dropped.
-#[derive(Debug)]
-pub(crate) struct Slot(Arc<AtomicU32>);
-
-impl Slot {
-    fn acquire(counter: &Arc<AtomicU32>, limit: u32) -> Option<Self> {
-        let increment = |count: u32| (count < limit).then(|| count + 1);
-        counter
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment)
-            .ok()?;
-        Some(Self(Arc::clone(counter)))
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 type ByName = HashMap<Arc<str>, Arc<Account>>;
 
 /// The accounts of all principals, by name.
@@ -134,7 +128,8 @@ type ByName = HashMap<Arc<str>, Arc<Account>>;
 pub(crate) struct Accounts {
     /// With the number of those that were in use when the others were last dropped.
     by_name: Mutex<(ByName, usize)>,
-    connections: Arc<AtomicU32>,
+    connections: Tally,
+    patterns_of_users: Tally,
 }
 
 impl Accounts {
@@ -145,24 +140,29 @@ impl Accounts {
         }
         if accounts.len() >= *in_use + MAX_ACCOUNTS {
             // A client that authenticates as another principal keeps its subscriptions, which count for the first one.
-            let has_subscriptions = |account: &Account| account.subscriptions.load(Ordering::Relaxed) > 0;
+            let has_subscriptions = |account: &Account| account.subscriptions.sum() > 0;
             accounts.retain(|_, account| Arc::strong_count(account) > 1 || has_subscriptions(account));
             *in_use = accounts.len();
         }
-        let account = Arc::new(Account::new(limits, self.connections.clone()));
+        let user = (name.starts_with(USER_PREFIX)).then(|| UserAccount::new(self.patterns_of_users.clone()));
+        let account = Arc::new(Account::new(limits, self.connections.clone(), user));
         accounts.insert(Arc::clone(name), Arc::clone(&account));
         account
     }
 
     /// The connections of all principals.
     pub(crate) fn connections(&self) -> usize {
-        self.connections.load(Ordering::Relaxed) as usize
+        self.connections.sum()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn account(limits: &Limits) -> Account {
+        Account::new(limits, Tally::default(), None)
+    }
 
     /// The rate that a message exceeds.
     fn exceeded(spent: Result<(), LimitExceeded>) -> Option<(u64, &'static str)> {
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_closed_connection_frees_its_slot() {
-        let account = Arc::new(Account::new(&Limits::default(), Arc::default()));
+        let account = Arc::new(account(&Limits::default()));
         let first = account.add_connection(2, 0).unwrap();
         let _second = account.add_connection(2, 0).unwrap();
         let full = LimitExceeded::Connections { limit: 2 };
@@ -194,7 +194,7 @@ mod tests {
             bytes_per_second: Some(10),
             ..Limits::default()
         };
-        let account = Account::new(&limits, Arc::default());
+        let account = account(&limits);
         let spend = |bytes| exceeded(account.spend(1, bytes, &limits, Duration::ZERO));
         assert_eq!([spend(9), spend(9)], [None, Some((10, "bytes"))]);
         assert_eq!([spend(1), spend(0)], [None, Some((2, "messages"))]);
@@ -206,7 +206,7 @@ mod tests {
             messages_per_second: Some(2),
             ..Limits::default()
         };
-        let account = Account::new(&limits, Arc::default());
+        let account = account(&limits);
         let spend = |messages, s| exceeded(account.spend(messages, 0, &limits, Duration::from_secs(s)));
         assert_eq!([spend(6, 0), spend(1, 1)], [None, Some((2, "messages"))]);
         assert_eq!([spend(1, 3), spend(3, 3)], [None, Some((2, "messages"))]);
@@ -218,7 +218,7 @@ mod tests {
             messages_per_second: rate,
             ..Limits::default()
         };
-        let account = Account::new(&limits(None), Arc::default());
+        let account = account(&limits(None));
         let spend = |rate, s| exceeded(account.spend(1, 1, &limits(rate), Duration::from_secs(s)));
         assert_eq!(spend(Some(1), 0), None);
         assert_eq!(spend(Some(1), 0), Some((1, "messages")));

@@ -44,6 +44,7 @@ mod session;
 mod token;
 mod tokens_in_use;
 mod user;
+mod user_account;
 
 pub use self::access::{Access, AuthenticateError, Credentials};
 pub use self::caller::{Caller, OPERATOR_SESSIONS};
@@ -62,6 +63,8 @@ pub use self::session::{Permit, Session};
 pub use self::token::{MAX_TOKEN_BYTES, TOKEN_PREFIX, TokenError, TokenKeys};
 pub use self::tokens_in_use::{TokenInUse, TokenOfKey};
 pub use self::user::{MAX_USER_TOKEN_AGE, UserTokenError, UserTokenRequest};
+#[doc(hidden)]
+pub use self::user_account::{Held, Tally, UserAccount};
 
 /// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bellwether_message::views::ClientInfo;
 
-use crate::account::{Account, Slot};
+use crate::account::Account;
 use crate::caller::Caller;
 use crate::limits::{LimitExceeded, Limits};
+use crate::user_account::{Held, UserAccount};
 
 /// Characters that are kept of what a program calls itself. The rest is cut off. Browsers use some 110.
 const MAX_PROGRAM_CHARS: usize = 128;
@@ -21,7 +22,7 @@ pub struct Session {
     account: Arc<Account>,
     /// Unset if its listener has not identified the client, since that only publishes.
     client: OnceLock<Arc<ClientInfo>>,
-    _connection: [Slot; 2],
+    _connection: [Held; 2],
     /// Lets its token count as in use.
     _token: Option<Arc<()>>,
 }
@@ -30,11 +31,11 @@ pub struct Session {
 #[derive(Debug)]
 #[must_use = "held as long as the subscription"]
 pub struct Permit {
-    _slot: Slot,
+    _slot: Held,
 }
 
 impl Session {
-    pub(crate) fn new(caller: Caller, account: Arc<Account>, connection: [Slot; 2], token: Option<Arc<()>>) -> Self {
+    pub(crate) fn new(caller: Caller, account: Arc<Account>, connection: [Held; 2], token: Option<Arc<()>>) -> Self {
         Self {
             caller,
             account,
@@ -74,6 +75,18 @@ impl Session {
         self.caller.limits()
     }
 
+    /// What the client holds of the limits that all clients share, if it is an application's user.
+    #[doc(hidden)]
+    pub fn user(&self) -> Option<&UserAccount> {
+        self.account.user.as_ref()
+    }
+
+    /// The number of the principal's sessions.
+    #[doc(hidden)]
+    pub fn connections(&self) -> usize {
+        self.account.connections.sum()
+    }
+
     /// Adds a subscription, which counts until the permit is dropped.
     ///
     /// # Errors
@@ -93,6 +106,12 @@ impl Session {
     /// [`LimitExceeded::Rate`], [`LimitExceeded::Payload`]
     pub fn spend(&self, payload_bytes: usize, now: Duration) -> Result<(), LimitExceeded> {
         self.spend_all([payload_bytes], now)
+    }
+
+    /// Counts further bytes of a message that was [accepted](Self::spend).
+    #[doc(hidden)]
+    pub fn spend_afterwards(&self, bytes: usize, now: Duration) {
+        self.account.spend_afterwards(bytes as u64, now);
     }
 
     /// Time until a message of this size is within the rates of the principal, if it publishes nothing else meanwhile.

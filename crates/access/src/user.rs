@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub(crate) use bellwether_message::user_share::USER_PREFIX;
 use bellwether_message::{Instance, Pattern, Timestamp, Topic};
 
 use crate::caller::Caller;
@@ -16,8 +17,6 @@ use crate::token::TokenError;
 pub const MAX_USER_TOKEN_AGE: Duration = Duration::from_secs(86_400);
 /// The topic of `events` whose publishers may make tokens for users. Nothing is published there, and no wildcard allows it.
 pub(crate) const TOKENS: &str = "$tokens";
-/// Comes before the name of a user, wherever that stands among the names of principals. These cannot have a colon.
-pub(crate) const USER_PREFIX: &str = "user:";
 
 /// The limits of each user. The general limits apply where they are lower.
 pub(crate) fn limits(general: &Limits) -> Limits {

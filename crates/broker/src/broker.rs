@@ -30,7 +30,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_message::views::ClientInfo;
 use bellwether_message::{Epoch, Instance, KeyRing, Sealer, Source, SubscriptionScope, Timestamp, WallClock};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 pub use self::capacity::FreeCapacity;
 pub use self::catch_up::Waiting;
@@ -46,7 +46,7 @@ pub use self::report::{Queues, SubscriptionInfo};
 pub(crate) use self::sources::LastSeq;
 pub use self::storage::{NotStored, StorageProblem};
 pub use self::subscribe::SubscribeError;
-pub use self::tap::{Tap, TapOverflow};
+pub use self::tap::{MAX_TAPPED_PATTERNS, Tap, TapOverflow};
 pub use self::topic_watch::TopicWatch;
 use crate::client_memory::ClientMemory;
 use crate::counters::Counters;
@@ -61,12 +61,23 @@ pub struct Broker {
     is_nodes_own: bool,
     /// The client that has the subscriptions made through this handle, if it is known.
     client: Option<Arc<ClientInfo>>,
+    /// Set if that client is an application's user.
+    user: Option<Arc<UserShare>>,
     /// The scope of the subscriptions made through this handle.
     scope: SubscriptionScope,
     /// When the subscriptions made through this handle begin, if they [catch up](Self::catching_up).
     catches_up_since: Option<Duration>,
     /// Whether the replays made through this handle [read history](Self::reading_history).
     reads_history: bool,
+}
+
+/// What a subscription of an application's user may take of the limits that all clients share.
+#[derive(Debug, Clone)]
+pub struct UserShare {
+    /// It gets new patterns only if the node then has at most this many.
+    pub max_patterns: usize,
+    /// The user's own turn to replay. Further replays need a [spare turn](crate::ClientMemory::spare_replays).
+    pub replay_turn: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -132,6 +143,7 @@ impl Broker {
             }),
             is_nodes_own: false,
             client: None,
+            user: None,
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
@@ -146,6 +158,7 @@ impl Broker {
             inner: self.inner.clone(),
             is_nodes_own: true,
             client: None,
+            user: None,
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
@@ -159,10 +172,23 @@ impl Broker {
             inner: self.inner.clone(),
             is_nodes_own: false,
             client,
+            user: None,
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
         }
+    }
+
+    /// Returns this broker for the subscriptions of an application's user, if `user` is set.
+    #[must_use]
+    pub fn for_user(self, user: Option<UserShare>) -> Self {
+        let user = user.map(Arc::new);
+        Self { user, ..self }
+    }
+
+    /// Set if this handle is [for a user](Self::for_user).
+    pub fn user(&self) -> Option<&UserShare> {
+        self.user.as_deref()
     }
 
     /// Returns this broker for subscriptions with a scope.

@@ -5,12 +5,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicIsize, AtomicU64};
 
 use bellwether_message::Instance;
+use tokio::sync::Semaphore;
 
 use crate::counters::Total;
 use crate::memory_pool::{MemoryPool, UNLIMITED};
 
 /// An instance whose buffers hold less than this part of the budget is within any share, and claims none.
 const CLAIMS_FROM: usize = 64;
+/// Replays that all users together may run beside the first replay of each: half of what a link carries. Further replays wait.
+const SPARE_REPLAYS: usize = 8;
 
 /// The budget of a node, and what is used of it.
 #[doc(hidden)]
@@ -23,6 +26,8 @@ pub struct ClientMemory {
     /// The messages of work groups. As large as the budget, and no part of it: a group without workers must not make a
     /// subscriber lose.
     pub jobs: Arc<MemoryPool>,
+    /// The turns for replays of users whose [own turn](crate::UserShare::replay_turn) is taken.
+    pub spare_replays: SpareReplays,
     /// The buffers of subscriptions, by instance. They get what output and input leave.
     pub(crate) unread: [Arc<MemoryPool>; Instance::COUNT],
     /// Counts deliveries while buffers hold much. It says how long a subscription has left messages unread.
@@ -35,6 +40,16 @@ pub struct ClientMemory {
     pub closed: Total,
     /// Connections and requests that were refused for lack of memory or files, or by `limits.connections`.
     pub refused: Total,
+}
+
+/// See [`ClientMemory::spare_replays`].
+#[derive(Debug)]
+pub struct SpareReplays(pub Arc<Semaphore>);
+
+impl Default for SpareReplays {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(SPARE_REPLAYS)))
+    }
 }
 
 impl ClientMemory {

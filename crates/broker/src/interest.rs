@@ -167,12 +167,13 @@ impl Interest {
         self.entries.get(&(instance, pattern.clone())).map(|held| held.added)
     }
 
-    /// Whether these patterns (without duplicates) fit within [`MAX_PATTERNS`].
-    pub(crate) fn has_capacity_for(&self, instance: Instance, patterns: &[Pattern]) -> bool {
+    /// Whether these patterns (without duplicates) are all in the set, or fit within `most` patterns.
+    pub(crate) fn has_capacity_for(&self, instance: Instance, patterns: &[Pattern], most: usize) -> bool {
         let new = patterns
             .iter()
             .filter(|pattern| self.added(instance, pattern).is_none());
-        self.entries.len() + patterns.len() <= MAX_PATTERNS || self.entries.len() + new.count() <= MAX_PATTERNS
+        let free = most.saturating_sub(self.entries.len());
+        patterns.len() <= free || new.count() <= free
     }
 
     /// Records that one more group needs the pattern. Returns the version that has added it.

@@ -39,13 +39,13 @@ mod signal;
 
 pub use self::backlog::BatchTail;
 pub use self::broker::{
-    Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, NotPublished, NotStored,
-    PublishError, PublishedUntil, QueueSeat, Queues, StorageProblem, SubscribeError, SubscriptionInfo, Tap,
-    TapOverflow, TopicWatch, Waiting, Wakeups,
+    Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, MAX_TAPPED_PATTERNS, NotPublished,
+    NotStored, PublishError, PublishedUntil, QueueSeat, Queues, StorageProblem, SubscribeError, SubscriptionInfo, Tap,
+    TapOverflow, TopicWatch, UserShare, Waiting, Wakeups,
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 #[doc(hidden)]
-pub use self::client_memory::ClientMemory;
+pub use self::client_memory::{ClientMemory, SpareReplays};
 pub use self::client_task::ClientTask;
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};

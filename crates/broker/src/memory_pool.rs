@@ -3,6 +3,7 @@
 //! | in use | what happens |
 //! | --- | --- |
 //! | less than three quarters | the pool is *ample*: holders may take more than they need, for speed |
+//! | seven eighths | [users](MemoryPool::reserve_for) wait |
 //! | all of it | it is *full*: [`reserve`](MemoryPool::reserve) waits |
 //! | over one and a half times its size | it is *overdrawn*, by memory that existed already: stalled holders must go |
 
@@ -13,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
 use bellwether_lock::Mutex;
+use bellwether_message::user_share::for_users;
 use tokio::sync::{Notify, oneshot};
 
 /// The size of a pool without a limit. Multiples of it do not overflow.
@@ -24,7 +26,7 @@ pub(crate) const UNLIMITED: usize = usize::MAX / 8;
 pub struct MemoryPool {
     size: AtomicUsize,
     used: AtomicUsize,
-    /// In the order of their tickets. Each belongs to a request, so the limits of clients bound them.
+    /// In the order of their tickets, but users last. Each belongs to a request, so the limits of clients bound them.
     waiters: Mutex<VecDeque<Waiter>>,
     has_waiters: AtomicBool,
     tickets: AtomicU64,
@@ -35,6 +37,7 @@ pub struct MemoryPool {
 struct Waiter {
     ticket: u64,
     bytes: usize,
+    is_user: bool,
     /// The reservation is made for the waiter, so one that is not polled holds up nobody.
     granted: oneshot::Sender<Reservation>,
 }
@@ -89,13 +92,25 @@ impl MemoryPool {
     /// Reserves memory before it is taken. Waits, in order, while the pool is full. So call it without another reservation.
     /// Cancel safe.
     pub async fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
+        self.reserve_for(bytes, false).await
+    }
+
+    /// Like [`reserve`](Self::reserve). An application's user waits behind all other clients, and leaves them a part of the pool.
+    pub async fn reserve_for(self: &Arc<Self>, bytes: usize, is_user: bool) -> Reservation {
         let reservation = {
             let mut waiters = self.waiters.lock();
-            if waiters.is_empty() && !self.is_full() {
+            let place = waiters.partition_point(|waiter| is_user || !waiter.is_user);
+            if place == 0 && self.has_room(is_user) {
                 return self.count(bytes);
             }
             let (ticket, (granted, reservation)) = (self.tickets.fetch_add(1, Relaxed), oneshot::channel());
-            waiters.push_back(Waiter { ticket, bytes, granted });
+            let waiter = Waiter {
+                ticket,
+                bytes,
+                is_user,
+                granted,
+            };
+            waiters.insert(place, waiter);
             self.has_waiters.store(true, SeqCst);
             reservation
         };
@@ -127,19 +142,22 @@ impl MemoryPool {
         }
     }
 
+    fn has_room(&self, is_user: bool) -> bool {
+        self.used() < if is_user { for_users(self.size()) } else { self.size() }
+    }
+
     fn grant(self: &Arc<Self>) {
         while self.has_waiters.load(SeqCst) && !self.is_full() {
             let mut waiters = self.waiters.lock();
             first_waiter(&mut waiters);
             let granted = waiters
-                .pop_front()
+                .pop_front_if(|first| self.has_room(first.is_user))
                 .map(|first| (first.granted, self.count(first.bytes)));
             self.has_waiters.store(!waiters.is_empty(), SeqCst);
             // A reservation that is dropped takes the lock.
             drop(waiters);
-            if let Some((granted, reservation)) = granted {
-                drop(granted.send(reservation));
-            }
+            let Some((granted, reservation)) = granted else { return };
+            drop(granted.send(reservation));
         }
     }
 }
@@ -267,6 +285,22 @@ mod tests {
         assert_eq!(pool.used(), 110);
         drop(idle);
         assert!(poll(&mut last).is_ready() && !pool.has_waited_since(pool.next_ticket()));
+    }
+
+    #[test]
+    fn users_leave_an_eighth_and_wait_behind_others() {
+        let pool = pool();
+        let (mut first, _second) = (pool.count(50), pool.count(38));
+        let mut user = Box::pin(pool.reserve_for(1, true));
+        assert!(poll(&mut user).is_pending());
+        let passing = poll(&mut Box::pin(pool.reserve(12)));
+        let mut later = Box::pin(pool.reserve(20));
+        assert!(passing.is_ready() && poll(&mut later).is_pending());
+        first.set(30);
+        let granted = poll(&mut later);
+        assert!(granted.is_ready() && poll(&mut user).is_pending());
+        drop(granted);
+        assert!(poll(&mut user).is_ready());
     }
 
     #[test]

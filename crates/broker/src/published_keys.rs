@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::Epoch;
+use bellwether_message::user_share::USER_PREFIX;
 
 use crate::broker::PublishError;
 
 /// How long a key is remembered after its message was published.
 pub const KEY_WINDOW: Duration = Duration::from_secs(2 * 60);
 /// Number of parts that the keys are divided into. Keys with the same text before their first `/` are in the same part,
-/// so a publisher that numbers a flood of messages does not displace the keys of others.
+/// so a publisher that numbers a flood of messages does not displace the keys of others. Applications' users have as many parts again.
 const PARTS: usize = 16;
 /// Maximum number of keys in one part. When it is full, the oldest is forgotten, and its message can be published
 /// again. A key takes about 70 bytes.
@@ -30,7 +31,7 @@ const ON_THE_WAY: Duration = Duration::from_secs(1);
 pub(crate) struct PublishedKeys {
     /// Randomly keyed, so that clients cannot construct two texts with the same digest.
     hashers: [RandomState; 2],
-    parts: [Mutex<Part>; PARTS],
+    parts: [Mutex<Part>; 2 * PARTS],
 }
 
 /// Hash of a topic and a key.
@@ -56,7 +57,8 @@ impl PublishedKeys {
     pub(crate) fn part_of(&self, key: &str) -> MutexGuard<'_, Part> {
         let series = key.split_once('/').map_or(key, |(series, _)| series);
         let ([hasher, _], [first, ..]) = (&self.hashers, &self.parts);
-        let part = self.parts.get(hasher.hash_one(series) as usize % PARTS);
+        let is_of_user = series.len() < key.len() && series.starts_with(USER_PREFIX);
+        let part = (self.parts).get(hasher.hash_one(series) as usize % PARTS + usize::from(is_of_user) * PARTS);
         part.unwrap_or(first).lock()
     }
 
@@ -150,6 +152,16 @@ mod tests {
         assert!(part.find(digest(2), seconds(203)).is_some());
         assert!(!part.is_complete_for(seconds(2), seconds(203)));
         assert!(part.is_complete_for(seconds(1), seconds(203)));
+    }
+
+    #[test]
+    fn no_number_of_users_displaces_the_key_of_another_client() {
+        let keys = PublishedKeys::default();
+        let add = |key: &str| keys.part_of(key).add(keys.digest("t", key), (Epoch(1), 1), seconds(1));
+        add("order-17");
+        (0..20 * PART_KEYS).for_each(|n| add(&format!("user:{n}/1")));
+        let has = |key| keys.part_of(key).find(keys.digest("t", key), seconds(1)).is_some();
+        assert!(has("order-17") && !has("user:0/1"));
     }
 
     #[test]

@@ -6,11 +6,12 @@ use std::task::{Context, Poll, ready};
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::presence::{Data, Entered, Full, Room, Update, Watcher};
 use bellwether::{Instance, Node, Pattern, Timestamp, Topic};
-use bellwether_access::{Action, Caller, Denied};
+use bellwether_access::{Action, Caller, Denied, Held, Session};
 use bellwether_text::excerpt;
 use tokio_util::sync::ReusableBoxFuture;
 
 use crate::refusal::{Reason, Refusal};
+use crate::user_share::wait_to_subscribe;
 
 /// What a client wants in the room of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,15 +67,18 @@ pub(crate) struct ClientPresence {
     topic: Topic,
     entered: Option<Entered>,
     next: Option<ReusableBoxFuture<'static, (Arc<Update>, Watcher)>>,
+    /// Counts the room among those that a user watches.
+    _watched: Option<Held>,
 }
 
 impl ClientPresence {
     /// Enters under the name of the client's principal, which no client can choose.
-    pub(crate) fn open(node: &Node, caller: &Caller, request: PresenceRequest) -> Result<Self, Refusal> {
-        let (instance, topic) = (request.instance, request.topic);
+    pub(crate) fn open(node: &Node, session: &Session, request: PresenceRequest) -> Result<Self, Refusal> {
+        let (caller, instance, topic) = (session.caller(), request.instance, request.topic);
         may_see(caller, instance, &topic)?;
         let (presence, room) = (node.presence(), Room::new(instance, &topic));
-        let watcher = request.watches.then(|| presence.watch(&room)).transpose()?;
+        let watcher = request.watches.then(|| watch(node, session, &room)).transpose()?;
+        let user = session.user().filter(|_| request.watches);
         let entered = request.enters.map(|data| match caller.user_name() {
             Some(_) => presence.enter_as_user(room, caller.name(), data),
             None => presence.enter(room, caller.name(), data),
@@ -85,6 +89,7 @@ impl ClientPresence {
             topic,
             entered: entered.transpose()?,
             next: watcher.map(|watcher| ReusableBoxFuture::new(next_update(watcher))),
+            _watched: user.and_then(|user| user.rooms.hold(1, usize::MAX)),
         })
     }
 
@@ -122,9 +127,17 @@ async fn next_update(mut watcher: Watcher) -> (Arc<Update>, Watcher) {
 ///
 /// # Errors
 /// [`Refusal`] if the client may not subscribe to the topic, or too many rooms are watched.
-pub fn watch_room(node: &Node, caller: &Caller, instance: Instance, topic: &Topic) -> Result<Watcher, Refusal> {
-    may_see(caller, instance, topic)?;
-    Ok(node.presence().watch(&Room::new(instance, topic))?)
+pub async fn watch_room(node: &Node, session: &Session, instance: Instance, topic: &Topic) -> Result<Watcher, Refusal> {
+    if let Some(user) = session.user() {
+        wait_to_subscribe(node, user).await;
+    }
+    may_see(session.caller(), instance, topic)?;
+    Ok(watch(node, session, &Room::new(instance, topic))?)
+}
+
+fn watch(node: &Node, session: &Session, room: &Room) -> Result<Watcher, Full> {
+    let rooms_of_user = session.user().map(|user| user.rooms.sum() + 1);
+    node.presence().watch(room, rooms_of_user)
 }
 
 /// A room needs the right to subscribe to its topic, under the name that the topic has inside the mesh.

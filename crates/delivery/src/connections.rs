@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bellwether::Node;
-use bellwether_access::Access;
+use bellwether_access::{Access, Caller, Session};
+use bellwether_message::user_share::for_user;
 use rustix::process::{Resource, getrlimit};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -206,15 +207,34 @@ impl Connections {
 /// # Errors
 /// [`Reason::TooManyConnections`]: the remaining connections are for publishers and operators.
 pub fn admit_subscriber(node: &Node) -> Result<(), Refusal> {
+    admit(node, "subscribers", |most| most)
+}
+
+/// Opens the session of a connection. An application's user gets only its share of the connections for subscribers.
+///
+/// # Errors
+/// [`Refusal`] if the principal or the node has too many connections.
+pub fn open_session(node: &Node, caller: &Caller) -> Result<Session, Refusal> {
+    let session = caller.open_session()?;
+    if session.user().is_some() {
+        admit(node, "connections of this user", |most| {
+            for_user(most, session.connections())
+        })?;
+    }
+    Ok(session)
+}
+
+/// Fails beyond a `part` of the connections for subscribers.
+fn admit(node: &Node, what: &str, part: impl FnOnce(usize) -> usize) -> Result<(), Refusal> {
     let (all, lacking) = max_open(node);
-    let most = all - all / RESERVED_PARTS;
+    let most = part(all - all / RESERVED_PARTS);
     // Its own connection counts, and so does `OPEN` itself.
     if Arc::strong_count(&OPEN) - 1 <= most {
         return Ok(());
     }
     node.client_memory().refused.add(1);
     let words = format!(
-        "this node has no place for more subscribers: its limit of {lacking} allows {most}; try another node, or again later"
+        "this node has no place for more {what}: its limit of {lacking} allows {most}; try another node, or again later"
     );
     Err(Refusal::new(Reason::TooManyConnections, words))
 }

@@ -28,6 +28,7 @@ pub mod sockets;
 mod threads;
 mod transport;
 mod turn;
+mod user_share;
 mod users;
 mod web_socket;
 
@@ -67,7 +68,9 @@ pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
 };
 pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
-pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber, serve_without_socket};
+pub use self::connections::{
+    Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber, open_session, serve_without_socket,
+};
 pub use self::denied_copies::DeniedTopics;
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,

@@ -19,6 +19,7 @@ use serde_json::value::RawValue;
 use crate::assurance::Assurance;
 use crate::publish_receipt::{Confirmations, PublishReceipt};
 use crate::refusal::{Reason, Refusal};
+use crate::user_share::spend_headers;
 use crate::users::{keep_apart, refuse_user, stamp};
 
 /// Maximum depth of lists and objects in a JSON payload. Common parsers read 128 levels, of which the JSON around a
@@ -149,6 +150,7 @@ impl Publication {
             return Ok(Checked::default());
         }
         session.spend(self.draft.payload.len(), node.uptime())?;
+        spend_headers(node, session, &self.draft);
         let checking = node
             .event_types()
             .check_ahead(self.instance, &self.draft, &self.draft.payload);

@@ -7,7 +7,7 @@ use bellwether_access::Caller;
 use crate::refusal::{Reason, Refusal};
 
 /// Header with the name of the user that has published a message. The listener for NATS takes no header that begins like this.
-const USER: &str = "bellwether-user";
+pub(crate) const USER: &str = "bellwether-user";
 /// Beginning of the headers by which a message could delete others in a stream.
 const OF_NATS: &str = "nats-";
 

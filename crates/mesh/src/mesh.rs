@@ -41,6 +41,8 @@ pub struct Mesh {
     pub(crate) shared: Arc<Shared>,
     /// Whether this handle sees only the nodes of this node's zone.
     pub(crate) is_limited_to_zone: bool,
+    /// Whether the replays through this handle are for an application's user.
+    pub(crate) is_for_user: bool,
 }
 
 impl std::fmt::Debug for Mesh {
@@ -57,8 +59,8 @@ impl Mesh {
     #[must_use]
     pub fn in_scope(&self, scope: SubscriptionScope) -> Self {
         Self {
-            shared: self.shared.clone(),
             is_limited_to_zone: scope == SubscriptionScope::Zone && self.shared.zones.is_some(),
+            ..self.clone()
         }
     }
 
@@ -146,7 +148,7 @@ impl Mesh {
                 request.start = ReplayStart::Seq(1);
             }
         }
-        replay::start(&self.shared, source, request, replays)
+        replay::start(self, source, request, replays)
     }
 
     /// Time since the mesh was started. [`has_capacity`](Self::has_capacity) and the broker use this clock.

@@ -54,6 +54,7 @@ pub mod json;
 pub mod leb128;
 pub mod planted;
 pub mod token_bucket;
+pub mod user_share;
 
 pub mod views;
 

@@ -18,6 +18,7 @@ mod redefining;
 mod server;
 mod shippers;
 mod unread;
+mod users;
 
 use std::time::Duration;
 

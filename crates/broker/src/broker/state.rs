@@ -193,6 +193,7 @@ impl State {
         &mut self,
         key: GroupKey,
         since: Option<Moment>,
+        max_patterns: usize,
     ) -> Result<Arc<PatternGroup>, SubscribeError> {
         let passed = (0..self.slots.len()).map(|slot| self.passed(SourceSlot(slot)));
         let catch_ups = since.map(|since| CatchUps::new(since, self.subscribed, passed.collect()));
@@ -203,7 +204,7 @@ impl State {
             let mut interests: Vec<_> = self.scopes.iter().map(|scope| self.interest.lock(*scope)).collect();
             if !interests
                 .iter()
-                .all(|interest| interest.has_capacity_for(self.instance, patterns))
+                .all(|interest| interest.has_capacity_for(self.instance, patterns, max_patterns))
             {
                 return Err(SubscribeError::TooManyPatterns);
             }

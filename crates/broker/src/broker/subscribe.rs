@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::{Broker, Exchange, LastSeq};
 use crate::catch_up::Moment;
 use crate::gates::{CLOSED, Scope, SourceSlot};
-use crate::interest::Interest;
+use crate::interest::{Interest, MAX_PATTERNS};
 use crate::pattern_group::PatternGroup;
 use crate::queue_group::QueueGroup;
 use crate::ring::CursorId;
@@ -30,8 +30,8 @@ pub enum SubscribeError {
     /// A replay was requested for a queue group.
     #[error("a queue group receives new messages only; to replay earlier ones, subscribe without a queue group")]
     QueueReplay,
-    /// The node has reached [`MAX_PATTERNS`](crate::MAX_PATTERNS).
-    #[error("this node already has {} distinct patterns; use wildcards", crate::MAX_PATTERNS)]
+    /// The node has reached [`MAX_PATTERNS`].
+    #[error("this node already has {} distinct patterns; use wildcards", MAX_PATTERNS)]
     TooManyPatterns,
     /// The node is stopping.
     #[error("the node is stopping and accepts no more subscriptions")]
@@ -62,7 +62,8 @@ impl Broker {
             uptime,
             time: self.timestamp(),
         });
-        let (group, cursor, since) = exchange.subscribe(patterns.into(), self.scope, began)?;
+        let max_patterns = self.user().map_or(MAX_PATTERNS, |user| user.max_patterns);
+        let (group, cursor, since) = exchange.subscribe(patterns.into(), self.scope, began, max_patterns)?;
         exchange.interest.announce();
         if self.is_nodes_own {
             group.lock().ring.mark_as_nodes_own(cursor);
@@ -122,6 +123,7 @@ impl Exchange {
         patterns: Box<[Pattern]>,
         scope: SubscriptionScope,
         began: Option<Moment>,
+        max_patterns: usize,
     ) -> Result<(Arc<PatternGroup>, CursorId, Since), SubscribeError> {
         let mut state = self.lock();
         if state.closed {
@@ -143,7 +145,7 @@ impl Exchange {
         let known = state.groups.get(&key).cloned();
         let group = match known {
             Some(group) => group,
-            None => state.add_group(key, began)?,
+            None => state.add_group(key, began, max_patterns)?,
         };
         let mut inner = group.lock();
         let id = inner.ring.add_cursor();

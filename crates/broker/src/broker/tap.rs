@@ -22,7 +22,7 @@ use crate::settings::InstanceSettings;
 use crate::tap_buffer::{TapBuffer, Tapped};
 
 /// A tap gets no new pattern once the node has this many, so that the rest is left to its own subscriptions.
-pub(super) const MAX_TAPPED_PATTERNS: usize = MAX_PATTERNS / 2;
+pub const MAX_TAPPED_PATTERNS: usize = MAX_PATTERNS / 2;
 /// Number of queue groups that a tap has left, and for which it still takes messages that were on their way. When full,
 /// the oldest is forgotten.
 const MAX_LEFT_GROUPS: usize = 64;

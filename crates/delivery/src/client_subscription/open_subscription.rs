@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bellwether::subscriptions::{ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
-use bellwether::{Delivery, GapCause, Instance, Node, Pattern, ReplayFrom, Subscription};
-use bellwether_access::{Caller, Denied, Permit, Session};
+use bellwether::{Delivery, GapCause, Instance, Node, Pattern, ReplayFrom, SubscribeError, Subscription};
+use bellwether_access::{Caller, Denied, Held, Permit, Session};
 use bellwether_message::Source;
 use futures_core::Stream;
 use tokio::task::JoinSet;
@@ -18,6 +18,7 @@ use crate::changes::Changes;
 use crate::client_presence::ClientPresence;
 use crate::place::Stall;
 use crate::refusal::{Reason, Refusal};
+use crate::user_share::{hold_patterns, share_of, too_many_patterns, wait_to_subscribe};
 use crate::users::refuse_user;
 
 /// Deliveries taken from one instance before the next one gets its turn.
@@ -48,6 +49,7 @@ pub(super) struct OpenSubscription {
     /// Runs while a replay waits for credit.
     stall: Stall,
     _permits: Vec<Permit>,
+    _patterns_of_user: Option<[Held; 2]>,
 }
 
 impl OpenSubscription {
@@ -73,8 +75,13 @@ impl OpenSubscription {
             *patterns = session.caller().narrow(*instance, std::mem::take(patterns))?;
             permits.push(session.permit_subscription()?);
         }
+        let mut patterns_of_user = None;
+        if let Some(user) = session.user() {
+            patterns_of_user = Some(hold_patterns(user, patterns.values().map(Vec::len).sum())?);
+            wait_to_subscribe(node, user).await;
+        }
         // Before the wait for other nodes, during which the client's previous connection would leave the room.
-        let open_room = |request: Box<_>| ClientPresence::open(node, session.caller(), *request).map(Box::new);
+        let open_room = |request: Box<_>| ClientPresence::open(node, session, *request).map(Box::new);
         let presence = filter.presence.map(open_room).transpose()?;
         let mut waiting = JoinSet::new();
         for (instance, patterns) in patterns {
@@ -91,14 +98,19 @@ impl OpenSubscription {
             (options.from, options.client) = (from, session.client().cloned());
             (options.severity, options.scope) = (filter.severity, filter.scope);
             options.reads_history = !filter.skips_history;
-            let node = node.clone();
+            let (node, user) = (node.clone(), session.user().map(|user| share_of(node, user)));
             let search = filter.search.clone().map(|search| (*search, session.caller().clone()));
-            waiting.spawn(async move { node.subscribe_without_report(instance, patterns, options, search).await });
+            waiting.spawn(async move {
+                node.subscribe_without_report(instance, patterns, options, search, user)
+                    .await
+            });
         }
         let mut subscriptions = Vec::with_capacity(waiting.len());
         while let Some(subscribed) = waiting.join_next().await {
-            let subscription = subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
-            subscriptions.push(subscription);
+            match subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))? {
+                Err(SubscribeError::TooManyPatterns) if session.user().is_some() => return Err(too_many_patterns()),
+                subscribed => subscriptions.push(subscribed?),
+            }
         }
         // Before the report, so that no change in between is missed.
         let reach = Changes::new(node.watch_reach());
@@ -119,6 +131,7 @@ impl OpenSubscription {
             is_disconnected: false,
             stall: Stall::default(),
             _permits: permits,
+            _patterns_of_user: patterns_of_user,
         };
         Ok((this, subscribed))
     }

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bellwether::Node;
 use bellwether::audit::Change;
 use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credentials, LimitExceeded, Session};
-use bellwether_delivery::{Reason, Refusal, Transport, refuse_user};
+use bellwether_delivery::{Reason, Refusal, Transport, open_session, refuse_user};
 
 use crate::http::credentials::{has_query_token, misplaced_token, take_token};
 use crate::routes::Class;
@@ -102,7 +102,7 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
                 refuse_user(&caller, "use this path")?;
             }
             // A user with too many tabs is no problem of the node.
-            return Ok(caller.open_session()?);
+            return open_session(&node, &caller);
         }
         let opened = match class.may_use_reserve {
             true => caller.open_operator_session(),

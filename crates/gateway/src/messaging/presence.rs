@@ -27,7 +27,7 @@ list_routes! {
 async fn presence(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {
     let (instance, topic) = path_parameters(path)?;
     let (instance, topic) = (parse_instance(&instance)?, parse_topic(&topic)?);
-    let mut watcher = watch_room(&api.node, client.caller(), instance, &topic)?;
+    let mut watcher = watch_room(&api.node, client.session(), instance, &topic).await?;
     let list = timeout(LIST_WITHIN, watcher.next()).await;
     let list = list.map_err(|_| Refusal::new(Reason::Stopping, "the node is shutting down"))?;
     Ok(json(&list.by_person()))

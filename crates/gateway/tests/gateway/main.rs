@@ -51,6 +51,7 @@ mod team;
 mod thresholds;
 mod trace_context;
 mod typed_publish;
+mod user_share;
 mod users;
 mod views;
 mod work;

@@ -6,7 +6,7 @@ mod closing;
 mod connecting;
 mod joining;
 mod limits;
-mod long_poll;
+pub(crate) mod long_poll;
 mod messages;
 mod publishing;
 

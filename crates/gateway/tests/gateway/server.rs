@@ -90,7 +90,7 @@ impl TestServer {
         .await
     }
 
-    async fn launch(
+    pub(crate) async fn launch(
         lab: Lab,
         name: &str,
         access: Access,

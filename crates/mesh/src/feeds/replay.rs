@@ -5,6 +5,7 @@ mod local_feed;
 mod one_message;
 mod reading;
 mod received;
+mod turns;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,10 +22,12 @@ pub(crate) use self::answer::{AnswerError, answer, answer_with, finish, refuse};
 pub(crate) use self::local_feed::LocalFeed;
 pub use self::one_message::find_message;
 use self::reading::Reading;
+use self::turns::Claim;
+pub(crate) use self::turns::Turns;
 use crate::feeds::reader::StreamError;
 use crate::linking::control_stream::ControlError;
 use crate::linking::dial::LinkError;
-use crate::shared::Shared;
+use crate::mesh::Mesh;
 
 /// Maximum number of replays that one connection carries at once. Further replays wait for their turn.
 pub(crate) const MAX_REPLAYS: usize = 16;
@@ -80,9 +83,10 @@ pub(crate) struct Part {
 
 /// Requests a part of the first feed that a source has from the epoch in the request on. The first part of the answer
 /// has no deliveries: it arrives as soon as the source begins to answer.
-pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayRequest, replays: Replays) -> Replay {
+pub(crate) fn start(mesh: &Mesh, source: &Arc<Source>, request: ReplayRequest, replays: Replays) -> Replay {
     let (sender, parts) = mpsc::channel(PARTS);
-    let (shared, source) = (shared.clone(), source.clone());
+    let (shared, source) = (mesh.shared.clone(), source.clone());
+    let is_for_user = mesh.is_for_user;
     shared.clone().supervisor.spawn("replay of a peer", async move {
         let mut reading = Reading {
             shared: &shared,
@@ -91,7 +95,7 @@ pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayR
             replays,
             feed: None,
             copied_until: None,
-            turns: 1,
+            claim: Claim { turns: 1, is_for_user },
             parts: &sender,
         };
         let read = tokio::select! {

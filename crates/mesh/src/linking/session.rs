@@ -20,7 +20,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::control_loop::ControlLoop;
-use crate::feeds::replay::MAX_REPLAYS;
+use crate::feeds::replay::Turns;
 use crate::feeds::writer::FeedWriter;
 use crate::linking::close::Close;
 use crate::linking::dial::{Dialed, LinkError, dial};
@@ -58,7 +58,7 @@ pub(crate) struct Session {
     next: Vec<u64>,
     feeds: Mutex<[Option<Arc<FeedWriter>>; Instance::COUNT]>,
     /// The turns of the replays that are requested from the peer, for each lane.
-    replay_turns: [Arc<Semaphore>; Lane::ALL.len()],
+    replay_turns: [Turns; Lane::ALL.len()],
     /// The turns of the questions to the peer, for each lane.
     question_turns: [Semaphore; Lane::ALL.len()],
     leaving: AtomicBool,
@@ -87,7 +87,7 @@ impl Session {
             connection: dialed.connection.clone(),
             next: dialed.welcome.next.clone(),
             feeds: Mutex::default(),
-            replay_turns: std::array::from_fn(|_| Arc::new(Semaphore::new(MAX_REPLAYS))),
+            replay_turns: Default::default(),
             question_turns: std::array::from_fn(|_| Semaphore::new(MAX_QUESTIONS)),
             leaving: AtomicBool::new(false),
             interest_known: AtomicBool::new(false),
@@ -138,8 +138,8 @@ impl Session {
 
     /// The turns of the replays on a lane.
     #[expect(clippy::indexing_slicing, reason = "one for each lane, indexed by the lane")]
-    pub(crate) fn replay_turns(&self, lane: Lane) -> Arc<Semaphore> {
-        self.replay_turns[lane as usize].clone()
+    pub(crate) fn replay_turns(&self, lane: Lane) -> &Turns {
+        &self.replay_turns[lane as usize]
     }
 
     /// The turns of the questions on a lane.
@@ -162,7 +162,7 @@ impl Session {
         self.connection.closed().await;
     }
 
-    fn pattern_count(&self) -> usize {
+    pub(crate) fn pattern_count(&self) -> usize {
         self.feeds().iter().map(|feed| feed.lock().pattern_count()).sum()
     }
 

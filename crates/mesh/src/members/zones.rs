@@ -34,7 +34,7 @@ use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::zones::{Directory, relays};
 use quinn::{Connection, RecvStream, SendStream};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -46,6 +46,7 @@ use self::remote::Remote;
 pub(crate) use self::serving::{answer, sender_if_addressed_here};
 pub(crate) use self::view::ZONES_WITHIN;
 pub(crate) use self::way::{LOST, NOT_PASSED_ON};
+use crate::feeds::replay::Turns;
 use crate::members::membership::Gossip;
 use crate::mesh::Mesh;
 use crate::network::identity::certified_zone;
@@ -95,7 +96,7 @@ pub(crate) struct RemoteNode {
     /// Ids of its keys; `None` while its messages do not arrive.
     pub(crate) keys: Option<Vec<[u8; 8]>>,
     /// The turns of the replays that are requested from it.
-    pub(crate) replay_turns: Arc<Semaphore>,
+    pub(crate) replay_turns: Turns,
     remote: Arc<Remote>,
 }
 

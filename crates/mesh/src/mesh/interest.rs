@@ -58,6 +58,13 @@ impl Mesh {
         wanted
     }
 
+    /// The patterns that the peers want from this node. A pattern counts for each peer that has it.
+    #[doc(hidden)]
+    pub fn patterns_of_peers(&self) -> usize {
+        let sessions = self.shared.links.sessions();
+        sessions.iter().map(|session| session.pattern_count()).sum()
+    }
+
     /// Whether a peer wants every message on a topic, as far as known. Queue groups do not count.
     pub fn has_interested_peer(&self, instance: Instance, topic: &str) -> bool {
         let sessions = self.shared.links.sessions();

@@ -66,7 +66,10 @@ pub fn subscribe<'a>(
         let search = selection.as_ref().and_then(|selection| selection.search());
         // Peers need not send their new messages for a search that ends with its replay.
         let mut live = Some(subscription).filter(|_| search.is_none_or(|search| search.query.until.is_none()));
-        let mesh = mesh.map(|mesh| mesh.in_scope(scope));
+        let mesh = mesh.map(|mesh| Mesh {
+            is_for_user: broker.user().is_some(),
+            ..mesh.in_scope(scope)
+        });
         if let Some(mesh) = &mesh {
             let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
             let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;

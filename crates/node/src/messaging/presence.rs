@@ -76,10 +76,7 @@ pub enum Full {
     )]
     User,
     /// The rooms that the clients of this node watch.
-    #[error(
-        "the clients of this node watch {} rooms, which is the maximum; use another node",
-        views::MAX_ROOMS
-    )]
+    #[error("the clients of this node watch too many rooms; watch fewer, or use another node")]
     Watched,
 }
 
@@ -121,7 +118,8 @@ impl Presence {
         self.entered(room, entered)
     }
 
-    /// Like [`enter`](Self::enter), for an application's user, whose places in a room are limited.
+    /// Like [`enter`](Self::enter), for an application's user, whose places in a room are limited, and who gets only its
+    /// [share](bellwether_message::user_share) of the other limits.
     ///
     /// # Errors
     /// [`Full`]
@@ -140,14 +138,14 @@ impl Presence {
         })
     }
 
-    /// Watches a room on all nodes.
+    /// Watches a room on all nodes. For an application's user, `rooms_of_user` is the number that it watches with this room.
     ///
     /// # Errors
     /// [`Full::Watched`]
-    pub fn watch(&self, room: &Room) -> Result<Watcher, Full> {
+    pub fn watch(&self, room: &Room, rooms_of_user: Option<usize>) -> Result<Watcher, Full> {
         let (was_idle, watcher) = {
             let mut views = self.0.views.lock();
-            (views.is_empty(), views.watch(room, self.now())?)
+            (views.is_empty(), views.watch(room, rooms_of_user, self.now())?)
         };
         match was_idle {
             true => self.spawn("watch rooms", Box::pin(self.clone().follow_nodes())),

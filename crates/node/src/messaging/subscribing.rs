@@ -4,9 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bellwether_access::Caller;
-use bellwether_broker::{Broker, SubscribeError};
+use bellwether_broker::{Broker, MAX_PATTERNS, MAX_TAPPED_PATTERNS, SubscribeError, UserShare};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_mesh::{ReplayFrom, Search, Subscription};
+use bellwether_message::user_share::{for_user, is_ordinary};
 use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
@@ -101,7 +102,9 @@ impl Node {
         options: SubscribeOptions,
     ) -> Result<(Subscription, LiveReport), SubscribeError> {
         let scope = options.scope;
-        let subscription = self.subscribe_without_report(instance, patterns, options, None).await?;
+        let subscription = self
+            .subscribe_without_report(instance, patterns, options, None, None)
+            .await?;
         let report = self.known_nodes(scope).report(instance, subscription.patterns());
         Ok((subscription, report))
     }
@@ -124,6 +127,7 @@ impl Node {
             reads_history,
         }: SubscribeOptions,
         search: Option<(Search, Caller)>,
+        user: Option<UserShare>,
     ) -> Result<Subscription, SubscribeError> {
         let (patterns, mut selection) = select(instance, patterns, severity);
         if let Some((mut search, caller)) = search {
@@ -135,12 +139,25 @@ impl Node {
                 further,
             }));
         }
-        let broker = self.broker_for(client).in_scope(scope);
+        let broker = self.broker_for(client).for_user(user).in_scope(scope);
         let broker = broker.reading_history(reads_history && self.reads_history(instance));
         let (mesh, supervisor) = (self.mesh(), self.supervisor());
         let subscription =
             bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
         Ok(subscription.observed_by(self.spans().observer()))
+    }
+
+    /// The number of this node's patterns up to which an application's user gets more. `held` includes those that it asks for.
+    ///
+    /// All nodes of a zone share the smaller limit of its relays. The sum of their patterns counts many twice, so only users that are
+    /// not ordinary are held to it.
+    #[doc(hidden)]
+    pub fn max_patterns_for_user(&self, held: usize) -> usize {
+        match self.mesh().filter(|mesh| mesh.zone().is_some()) {
+            None => for_user(MAX_PATTERNS, held),
+            Some(_) if is_ordinary(MAX_TAPPED_PATTERNS, held) => for_user(MAX_TAPPED_PATTERNS, held),
+            Some(mesh) => for_user(MAX_TAPPED_PATTERNS, held).saturating_sub(mesh.patterns_of_peers()),
+        }
     }
 
     /// The broker for a subscription of a program that begins now.

@@ -169,7 +169,7 @@ async fn search(node: &Node, evidence: &Evidence, severity: Option<Severity>, la
     // The rights were checked when the endpoint was defined.
     let caller = Access::open().authenticate(Credentials::Anonymous, node.timestamp());
     let (all, search) = (Pattern::new("*").ok()?, Some((search, caller.ok()?)));
-    let opened = node.subscribe_without_report(Instance::Logging, [all], options, search);
+    let opened = node.subscribe_without_report(Instance::Logging, [all], options, search, None);
     let (mut subscription, mut found) = (opened.await.ok()?, Vec::new());
     loop {
         match subscription.next().await {

@@ -117,7 +117,7 @@ impl Story {
 
     fn watch(&mut self, host: usize) {
         for number in 0..ROOMS {
-            let watcher = self.fleet.node(host).presence().watch(&room(number)).unwrap();
+            let watcher = self.fleet.node(host).presence().watch(&room(number), None).unwrap();
             self.watchers.insert((host, number), Following::new(watcher));
         }
     }
@@ -195,7 +195,7 @@ impl Story {
         for ((host, number), following) in &self.watchers {
             let truth = self.truth(*host, *number);
             assert_eq!(following.known(), truth, "room {number} at n{host} after {event}");
-            let mut asking = self.fleet.node(*host).presence().watch(&room(*number)).unwrap();
+            let mut asking = self.fleet.node(*host).presence().watch(&room(*number), None).unwrap();
             let mut listed = Known::default();
             listed.apply(asking.next().await.by_person().get());
             assert_eq!(listed, truth, "a new list of room {number} at n{host} after {event}");

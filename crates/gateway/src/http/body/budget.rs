@@ -24,9 +24,12 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use super::unpacking::Window;
 use super::{BODY_READ_TIMEOUT, Unreadable, refusal_of_body};
+use crate::http::client::Client;
 
 /// Bytes that all requests hold together, beside the request that overdraws.
 const BUDGET_BYTES: usize = 64 * 1024 * 1024;
+/// Bytes that the users of an application and polling pages hold together, beside that. They have an overdraft of their own.
+const USERS_BYTES: usize = BUDGET_BYTES / 8;
 /// This much of each request does not count, so small requests never wait. The buffer of a connection is larger.
 const FREE_BYTES: usize = 64 * 1024;
 /// Longest wait for the budget. Exporters of OpenTelemetry give up after 10 s, and should have time to repeat the request.
@@ -37,6 +40,7 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct Budget {
     bytes: Arc<Semaphore>,
     overdraft: Arc<Semaphore>,
+    of_users: Option<Arc<Self>>,
 }
 
 enum Grant {
@@ -46,7 +50,10 @@ enum Grant {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self::new(BUDGET_BYTES)
+        Self {
+            of_users: Some(Arc::new(Self::new(USERS_BYTES))),
+            ..Self::new(BUDGET_BYTES)
+        }
     }
 }
 
@@ -55,6 +62,7 @@ impl Budget {
         Self {
             bytes: Arc::new(Semaphore::new(bytes)),
             overdraft: Arc::new(Semaphore::new(1)),
+            of_users: None,
         }
     }
 
@@ -70,6 +78,14 @@ impl Budget {
         }
         let (mut parts, body) = request.into_parts();
         let window = parts.extensions.get().map_or(0, |Window(bytes)| *bytes);
+        // A request of a polling page has no client here.
+        let is_of_user = (parts.extensions.get::<Client>()).is_none_or(|client| client.user_name().is_some());
+        let budget = budget
+            .of_users
+            .as_deref()
+            .filter(|_| is_of_user)
+            .unwrap_or(&budget)
+            .clone();
         let (body, share) = budget.counted(body, window);
         parts.extensions.insert(share.clone());
         let response = next.run(Request::from_parts(parts, body)).await;

@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bellwether::Node;
 use bellwether_access::{Access, AuthenticateError};
-use bellwether_delivery::{Handover, Reason, Refusal, Transport, Upgrade, max_payload_bytes};
+use bellwether_delivery::{Handover, Reason, Refusal, Transport, Upgrade, max_payload_bytes, open_session};
 use bellwether_text::excerpt;
 
 use crate::messaging::phoenix::long_poll::{self, PollSessions};
@@ -80,7 +80,7 @@ impl Opener {
         handover: &Handover,
         headers: &HeaderMap,
     ) -> Result<SocketSetup, Refusal> {
-        let session = peer.authenticate(&self.access, token)?.open_session()?;
+        let session = open_session(&self.node, &peer.authenticate(&self.access, token)?)?;
         handover.identify(&session, headers, "");
         Ok(SocketSetup {
             node: self.node.clone(),

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::start;
 use crate::server::TestServer;
 
-struct PollingClient {
+pub(crate) struct PollingClient {
     http: Client,
     path: String,
     frames: VecDeque<Value>,
@@ -28,8 +28,11 @@ async fn answer(http: &mut Client, request: &str) -> Value {
 
 impl PollingClient {
     async fn open(server: &TestServer) -> Self {
+        Self::over(server.client().await).await
+    }
+
+    pub(crate) async fn over(mut http: Client) -> Self {
         // So phoenix.js writes a token that is null.
-        let mut http = server.client().await;
         let opened = answer(&mut http, "GET /socket/longpoll?vsn=2.0.0&").await;
         assert_eq!(opened["status"], 410);
         Self {
@@ -60,7 +63,7 @@ impl PollingClient {
         Ok((frame[3].as_str().unwrap().to_owned(), frame[4].clone()))
     }
 
-    async fn join(&mut self, topic: &str) {
+    pub(crate) async fn join(&mut self, topic: &str) {
         let join = json!(["1", "1", topic, "phx_join", {}]).to_string();
         assert_eq!(self.send(&[join]).await, 200);
         let (event, payload) = self.next().await.unwrap();

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::received::ReplayAnswer;
+use super::turns::Claim;
 use super::{HEAVY_TURNS, PARTS, Part, ReplayError, Replays, SMALL_PART_BYTES};
 use crate::feeds::copies::find_copies;
 use crate::network::endpoint::STREAM_WINDOW;
@@ -38,8 +39,7 @@ pub(super) struct Reading<'a> {
     pub(super) feed: Option<Arc<Source>>,
     /// The newest epoch of a copy that is read only because the source does not answer at present.
     pub(super) copied_until: Option<Epoch>,
-    /// The turns that each request takes.
-    pub(super) turns: u32,
+    pub(super) claim: Claim,
     pub(super) parts: &'a mpsc::Sender<Result<Part, ReplayError>>,
 }
 
@@ -135,7 +135,7 @@ impl Reading<'_> {
                 self.shared,
                 holder,
                 self.source,
-                (&self.request, self.turns),
+                (&self.request, self.claim),
                 &self.replays,
             )
             .await?;
@@ -153,7 +153,8 @@ impl Reading<'_> {
                 let is_small = part.deliveries.iter().map(Delivery::cost).sum::<usize>() <= SMALL_PART_BYTES;
                 let (parts, places) = (self.parts, if is_small { 1 } else { PARTS });
                 let fills_window = parts.capacity() < places && !part.is_last && open.is_of_peer();
-                let may_wait = !fills_window || self.turns == HEAVY_TURNS || window.try_grow_to(STREAM_WINDOW as usize);
+                let may_wait =
+                    !fills_window || self.claim.turns == HEAVY_TURNS || window.try_grow_to(STREAM_WINDOW as usize);
                 let reserved = match may_wait {
                     true => timeout(PATIENCE, parts.reserve_many(places)).await.ok(),
                     false => None,
@@ -161,7 +162,7 @@ impl Reading<'_> {
                 let reserved = match reserved {
                     Some(reserved) => reserved,
                     None => {
-                        (answer, self.turns) = (None, if may_wait { 1 } else { HEAVY_TURNS });
+                        (answer, self.claim.turns) = (None, if may_wait { 1 } else { HEAVY_TURNS });
                         window.set(0);
                         parts.reserve_many(places).await
                     }

@@ -13,9 +13,9 @@ use bellwether_protocol::frame::STREAM_DATA;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::replay::{ReplayCursor, ReplayReader, ReplayRequest, STILL_SEARCHING, Searched};
 use quinn::{Connection, ReadError, ReadExactError, RecvStream, SendStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use super::turns::{Claim, Turn};
 use super::{LocalFeed, Part, ReplayError, Replays};
 use crate::feeds::reader::{StreamError, read_preface};
 use crate::linking::control_stream;
@@ -43,7 +43,7 @@ impl ReplayAnswer {
         shared: &Arc<Shared>,
         holder: Option<&NodeId>,
         source: &Arc<Source>,
-        (request, turns): (&ReplayRequest, u32),
+        (request, claim): (&ReplayRequest, Claim),
         replays: &Replays,
     ) -> Result<Self, ReplayError> {
         match holder {
@@ -51,7 +51,7 @@ impl ReplayAnswer {
                 open_copy(shared, source, request, replays).await.map(Self::Here)
             }
             holder => {
-                let answer = PeerAnswer::request(shared, holder, source, (request, turns), replays).await?;
+                let answer = PeerAnswer::request(shared, holder, source, (request, claim), replays).await?;
                 Ok(Self::Peer(Box::new(answer)))
             }
         }
@@ -85,7 +85,7 @@ impl ReplayAnswer {
     /// Returns false if another replay waits for its turn, which it gets.
     pub(super) fn extend_turn(&mut self) -> bool {
         match self {
-            Self::Peer(answer) => answer.extend_turn(),
+            Self::Peer(answer) => answer.turn.extend(),
             Self::Here(_) => true,
         }
     }
@@ -147,47 +147,38 @@ async fn silence(connection: &Connection, send: &SendStream) {
     }
 }
 
-/// The turns of the replays of a node, one of them, and a stream with its connection.
-type Opened = (
-    Arc<Semaphore>,
-    Option<OwnedSemaphorePermit>,
-    (Connection, SendStream, RecvStream),
-);
-
-/// Waits for this many turns, and opens a stream to a source or to the holder of a copy.
+/// Waits for a turn, and opens a stream to a source or to the holder of a copy.
 async fn open(
     shared: &Shared,
     holder: Option<&NodeId>,
     source: &Source,
     lane: Lane,
-    taken: u32,
-) -> Result<Opened, ReplayError> {
+    claim: Claim,
+) -> Result<(Turn, (Connection, SendStream, RecvStream)), ReplayError> {
     let asked = holder.unwrap_or(&source.node);
     let other = shared.in_other_zone(asked);
     if let Some(other) = other.filter(|other| holder.is_some() || other.epoch == source.epoch) {
-        let turn = other.replay_turns.clone().acquire_many_owned(taken).await.ok();
+        let turn = other.replay_turns.take(claim).await;
         let stream = other.open(shared, asked, lane).await;
-        return Ok((other.replay_turns, turn, stream.ok_or(ReplayError::NotLinked)?));
+        return Ok((turn, stream.ok_or(ReplayError::NotLinked)?));
     }
     let linked = shared.links.to_node(asked);
     let linked = linked.filter(|session| holder.is_some() || session.peer == *source);
     let session = linked.ok_or(ReplayError::NotLinked)?;
-    let turns = session.replay_turns(lane);
     let turn = tokio::select! {
-        turn = turns.clone().acquire_many_owned(taken) => turn.ok(),
+        turn = session.replay_turns(lane).take(claim) => turn,
         () = session.closed() => return Err(ReplayError::NotLinked),
     };
     let connection = session.lane(shared, lane).await?;
     let (send, recv) = connection.open_bi().await.map_err(LinkError::Connection)?;
-    Ok((turns, turn, (connection, send, recv)))
+    Ok((turn, (connection, send, recv)))
 }
 
 /// An answer of another node while it is received, in its turn.
 pub(super) struct PeerAnswer {
     recv: RecvStream,
     reader: ReplayReader,
-    turns: Arc<Semaphore>,
-    turn: Option<OwnedSemaphorePermit>,
+    turn: Turn,
 }
 
 impl PeerAnswer {
@@ -196,12 +187,11 @@ impl PeerAnswer {
         shared: &Shared,
         holder: Option<&NodeId>,
         source: &Arc<Source>,
-        (request, turns): (&ReplayRequest, u32),
+        (request, claim): (&ReplayRequest, Claim),
         replays: &Replays,
     ) -> Result<Self, ReplayError> {
         let instance = Instance::from_index(request.instance).ok_or(ReceiveError::Header)?;
-        let (turns, turn, (connection, mut send, mut recv)) =
-            open(shared, holder, source, Lane::of(instance), turns).await?;
+        let (turn, (connection, mut send, mut recv)) = open(shared, holder, source, Lane::of(instance), claim).await?;
         let is_first_release = shared
             .links
             .to_node(&source.node)
@@ -259,12 +249,7 @@ impl PeerAnswer {
         let keyring = shared.keyring.borrow().clone();
         let keys = (shared.cluster.as_str(), &*keyring);
         let reader = ReplayReader::begin(&header, start, keys, (source, Epoch(request.epoch)), instance)?;
-        Ok(Self {
-            recv,
-            reader,
-            turns,
-            turn,
-        })
+        Ok(Self { recv, reader, turn })
     }
 
     async fn read(&mut self) -> Result<Part, ReplayError> {
@@ -282,13 +267,6 @@ impl PeerAnswer {
             is_last: self.reader.is_complete(),
             is_cut: !self.reader.has_ended(),
         })
-    }
-
-    /// Returns false if another replay waits for its turn, which it gets.
-    fn extend_turn(&mut self) -> bool {
-        let taken = self.turn.take().map_or(1, |turn| turn.num_permits() as u32);
-        self.turn = self.turns.clone().try_acquire_many_owned(taken).ok();
-        self.turn.is_some()
     }
 }
 

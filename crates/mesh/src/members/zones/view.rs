@@ -11,13 +11,12 @@ use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::upstream::LinkRefused;
 use bellwether_protocol::zones::{Departure, ZONE_REQUEST, ZoneRequest};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::remote::{RelayChoice, Remote};
 use super::{RemoteNode, Zones, next_result};
-use crate::feeds::replay::{MAX_REPLAYS, finish};
+use crate::feeds::replay::finish;
 use crate::linking::control_stream;
 use crate::shared::Shared;
 
@@ -233,7 +232,7 @@ impl View<'_> {
                     epoch: member.epoch,
                     features: listed.features.filter(|_| is_living),
                     keys: listed.keys.filter(|_| is_living),
-                    replay_turns: known.unwrap_or_else(|| Arc::new(Semaphore::new(MAX_REPLAYS))),
+                    replay_turns: known.unwrap_or_default(),
                     remote: remote.clone(),
                 };
                 all.insert(member.node.clone(), (member, Some(other)));

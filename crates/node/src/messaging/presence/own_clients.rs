@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bellwether_message::Source;
+use bellwether_message::user_share::for_user;
 
 use super::Full;
 use super::entry::{Data, Entry, Room};
@@ -30,6 +31,7 @@ pub(super) struct OwnClients {
     origin: String,
     rooms: BTreeMap<Room, OwnRoom>,
     bytes: usize,
+    bytes_by_name: BTreeMap<String, usize>,
     /// The number of changes so far. An entry has the number of the change that has added it.
     version: u64,
     /// The entries that the latest changes have added or removed.
@@ -52,6 +54,7 @@ impl OwnClients {
             origin: format!("{}/{}", own.node, own.epoch),
             rooms: BTreeMap::new(),
             bytes: 0,
+            bytes_by_name: BTreeMap::new(),
             version: 0,
             changes: VecDeque::new(),
             leavers: BTreeMap::new(),
@@ -61,7 +64,11 @@ impl OwnClients {
 
     /// Returns the number of the entry. It takes the place of a leaving entry of the same person, so a client that connects
     /// again and again holds one place. With the same data, nothing changes for others.
-    pub(super) fn enter(&mut self, room: &Room, name: &str, Data(data): Data) -> Result<u64, Full> {
+    pub(super) fn enter(&mut self, room: &Room, name: &str, data: Data) -> Result<u64, Full> {
+        self.enter_as(false, room, name, data)
+    }
+
+    fn enter_as(&mut self, is_user: bool, room: &Room, name: &str, Data(data): Data) -> Result<u64, Full> {
         let key = |number| (name.to_owned(), room.clone(), number);
         let leaver = self.leavers.range(key(0)..=key(u64::MAX)).next();
         if let Some(number) = leaver.map(|((_, _, number), _)| *number) {
@@ -78,12 +85,19 @@ impl OwnClients {
             number,
             data,
         };
-        if self.rooms.get(room).map_or(0, |own| own.bytes) + entry.bytes() > MAX_ROOM_BYTES {
+        let (mut in_room, mut in_node) = (MAX_ROOM_BYTES, MAX_NODE_BYTES);
+        if is_user {
+            let held: usize = self.entries_of(name, room).map(Entry::bytes).sum();
+            in_room = for_user(in_room, held + entry.bytes());
+            in_node = for_user(in_node, self.bytes_by_name.get(name).unwrap_or(&0) + entry.bytes());
+        }
+        if self.rooms.get(room).map_or(0, |own| own.bytes) + entry.bytes() > in_room {
             return Err(Full::Room);
         }
-        if self.bytes + entry.bytes() > MAX_NODE_BYTES {
+        if self.bytes + entry.bytes() > in_node {
             return Err(Full::Node);
         }
+        *self.bytes_by_name.entry(name.to_owned()).or_default() += entry.bytes();
         let own = self.rooms.entry(room.clone()).or_default();
         own.bytes += entry.bytes();
         self.bytes += entry.bytes();
@@ -92,16 +106,15 @@ impl OwnClients {
         Ok(number)
     }
 
-    /// Like [`enter`](Self::enter), within [`MAX_PLACES_OF_USER`]. Entries that are leaving do not count.
+    /// Like [`enter`](Self::enter), within a user's share and [`MAX_PLACES_OF_USER`]. Entries that are leaving take no place.
     pub(super) fn enter_as_user(&mut self, room: &Room, name: &str, data: Data) -> Result<u64, Full> {
-        let entries = self.rooms.get(room).into_iter().flat_map(|own| own.entries.values());
         let stays = |entry: &&Entry| {
             !self
                 .leavers
                 .contains_key(&(name.to_owned(), room.clone(), entry.number))
         };
-        match entries.filter(|entry| entry.name == name).filter(stays).count() {
-            ..MAX_PLACES_OF_USER => self.enter(room, name, data),
+        match self.entries_of(name, room).filter(stays).count() {
+            ..MAX_PLACES_OF_USER => self.enter_as(true, room, name, data),
             _ => Err(Full::User),
         }
     }
@@ -173,11 +186,22 @@ impl OwnClients {
         self.rooms.get(room)?.entries.get(&number)
     }
 
+    fn entries_of(&self, name: &str, room: &Room) -> impl Iterator<Item = &Entry> {
+        let entries = self.rooms.get(room).into_iter().flat_map(|own| own.entries.values());
+        entries.filter(move |entry| entry.name == name)
+    }
+
     fn remove(&mut self, room: &Room, number: u64) {
         let Some(own) = self.rooms.get_mut(room) else { return };
-        let bytes = own.entries.remove(&number).map_or(0, |entry| entry.bytes());
+        let Some(entry) = own.entries.remove(&number) else {
+            return;
+        };
+        let bytes = entry.bytes();
         own.bytes -= bytes;
         self.bytes -= bytes;
+        if let Some(left @ 1..) = self.bytes_by_name.remove(&entry.name).map(|held| held - bytes) {
+            self.bytes_by_name.insert(entry.name, left);
+        }
         if own.entries.is_empty() {
             self.rooms.remove(room);
         }

@@ -44,7 +44,7 @@ async fn next(watcher: &mut Watcher) -> Option<Value> {
 #[tokio::test(start_paused = true)]
 async fn two_tabs_are_one_person_who_leaves_with_the_last() {
     let (presence, room) = (alone(), room("r"));
-    let mut watcher = presence.watch(&room).unwrap();
+    let mut watcher = presence.watch(&room, None).unwrap();
     assert_eq!(next(&mut watcher).await.unwrap()["present"], json!([]));
     let enter = |json| presence.enter(room.clone(), "ann", data(json)).unwrap();
     let change = |joined, changed, left| {
@@ -71,7 +71,7 @@ async fn two_tabs_are_one_person_who_leaves_with_the_last() {
 async fn a_client_that_connects_again_does_not_leave() {
     let (presence, room) = (alone(), room("r"));
     let enter = |json| presence.enter(room.clone(), "ann", data(json)).unwrap();
-    let (entered, mut watcher) = (enter("{}"), presence.watch(&room).unwrap());
+    let (entered, mut watcher) = (enter("{}"), presence.watch(&room, None).unwrap());
     next(&mut watcher).await.unwrap();
     drop(entered);
     sleep(Duration::from_secs(1)).await;
@@ -92,7 +92,7 @@ async fn a_client_that_connects_again_does_not_leave() {
 #[tokio::test(start_paused = true)]
 async fn a_stalled_watcher_gets_the_whole_list_instead_of_old_changes() {
     let (presence, room) = (alone(), room("r"));
-    let mut watcher = presence.watch(&room).unwrap();
+    let mut watcher = presence.watch(&room, None).unwrap();
     watcher.next().await;
     let mut entered = Vec::new();
     for name in 0..20 {
@@ -110,7 +110,7 @@ async fn no_task_runs_before_presence_is_used_or_afterwards() {
     for _ in 0..2 {
         assert_eq!(tasks(), 0);
         let entered = presence.enter(room("r"), "ann", Data::default());
-        let mut watcher = presence.watch(&room("r")).unwrap();
+        let mut watcher = presence.watch(&room("r"), None).unwrap();
         assert_eq!(next(&mut watcher).await.unwrap()["present"][0]["name"], "ann");
         assert!(tasks() > 0);
         drop((entered, watcher));
@@ -241,7 +241,7 @@ impl Nodes {
 
     /// The number of entries in a watched room, and its missing nodes.
     fn list(&mut self, room: &Room) -> (usize, Value) {
-        let mut watcher = self.views.watch(room, self.now).unwrap();
+        let mut watcher = self.views.watch(room, None, self.now).unwrap();
         let Poll::Ready(list) = pin!(watcher.next()).poll(&mut Context::from_waker(Waker::noop())) else {
             panic!("{room:?} has no list");
         };
@@ -254,7 +254,7 @@ impl Nodes {
 fn a_released_node_is_named_as_missing_and_rarely_asked() {
     let mut nodes = Nodes::new(&["a"], &["old"]);
     nodes.at("a").enter(&room("r"), "ann", Data::default()).unwrap();
-    let _watcher = nodes.views.watch(&room("r"), nodes.now);
+    let _watcher = nodes.views.watch(&room("r"), None, nodes.now);
     nodes.run_for(BATCH);
     assert_eq!(nodes.list(&room("r")), (1, json!(["old"])));
     nodes.run_for(Duration::from_secs(100));
@@ -264,7 +264,7 @@ fn a_released_node_is_named_as_missing_and_rarely_asked() {
 #[test]
 fn a_node_sends_only_watched_changes_and_all_again_after_too_many() {
     let (mut nodes, watched, other) = (Nodes::new(&["a"], &[]), room("watched"), room("other"));
-    let _watcher = nodes.views.watch(&watched, nodes.now);
+    let _watcher = nodes.views.watch(&watched, None, nodes.now);
     nodes.run_for(BATCH);
     let first = nodes.at("a").enter(&watched, "ann", Data::default()).unwrap();
     nodes.at("a").enter(&other, "ann", Data::default()).unwrap();
@@ -288,11 +288,11 @@ fn a_node_sends_only_watched_changes_and_all_again_after_too_many() {
 #[test]
 fn a_further_room_is_asked_for_in_few_bytes_however_many_are_watched() {
     let mut nodes = Nodes::new(&["a"], &[]);
-    let mut watch = |topic: usize| nodes.views.watch(&room(&topic.to_string()), Duration::ZERO);
+    let mut watch = |topic: usize| nodes.views.watch(&room(&topic.to_string()), None, Duration::ZERO);
     let _watchers = Vec::from_iter((0..3_000).map(&mut watch));
     nodes.run_for(10 * BATCH);
     nodes.at("a").enter(&room("new"), "ann", Data::default()).unwrap();
-    let (_watcher, before) = (nodes.views.watch(&room("new"), nodes.now), nodes.asked_bytes);
+    let (_watcher, before) = (nodes.views.watch(&room("new"), None, nodes.now), nodes.asked_bytes);
     nodes.run_for(BATCH);
     assert_eq!(nodes.list(&room("new")), (1, json!([])));
     assert!(nodes.asked_bytes - before < 500, "{}", nodes.asked_bytes - before);
@@ -302,7 +302,7 @@ fn a_further_room_is_asked_for_in_few_bytes_however_many_are_watched() {
 fn changes_arrive_if_either_node_does_not_know_the_bits() {
     let mut nodes = Nodes::new(&["a"], &[]);
     nodes.unknown_fields = &["bits", "reads_bits"];
-    let _watcher = nodes.views.watch(&room("r"), nodes.now);
+    let _watcher = nodes.views.watch(&room("r"), None, nodes.now);
     nodes.run_for(2 * BATCH);
     nodes.at("a").enter(&room("r"), "ann", Data::default()).unwrap();
     nodes.run_for(BATCH);
@@ -317,11 +317,11 @@ fn a_node_whose_entries_do_not_fit_is_missing_until_there_is_space() {
     for room in &rooms {
         fill(nodes.at("a"), room);
         fill(nodes.at("b"), room);
-        watchers.push(nodes.views.watch(room, nodes.now));
+        watchers.push(nodes.views.watch(room, None, nodes.now));
     }
     nodes.run_for(Duration::from_secs(2));
     let entries = fill(nodes.at("c"), &room("last")).0.len();
-    let _watcher = nodes.views.watch(&room("last"), nodes.now);
+    let _watcher = nodes.views.watch(&room("last"), None, nodes.now);
     nodes.run_for(BATCH);
     assert_eq!(nodes.list(&room("last")), (0, json!(["c"])));
     watchers.pop();
@@ -332,7 +332,69 @@ fn a_node_whose_entries_do_not_fit_is_missing_until_there_is_space() {
 #[test]
 fn the_watched_rooms_are_bounded() {
     let mut views = Views::default();
-    let mut watch = |number: usize| views.watch(&room(&number.to_string()), Duration::ZERO).err();
+    let mut watch = |number: usize| views.watch(&room(&number.to_string()), None, Duration::ZERO).err();
     assert!((0..views::MAX_ROOMS).all(|number| watch(number).is_none()));
     assert_eq!((watch(views::MAX_ROOMS), watch(0)), (Some(Full::Watched), None));
+}
+
+#[test]
+fn users_leave_watched_rooms_to_ordinary_users_and_to_others() {
+    let (mut views, mut rooms) = (Views::default(), 0);
+    let mut watch_all = |rooms_of_user| {
+        while views
+            .watch(&room(&rooms.to_string()), rooms_of_user, Duration::ZERO)
+            .is_ok()
+        {
+            rooms += 1;
+        }
+        rooms
+    };
+    let eighths = [Some(17), Some(16), None].map(&mut watch_all);
+    assert_eq!(eighths, [5, 7, 8].map(|eighths| views::MAX_ROOMS / 8 * eighths));
+}
+
+#[test]
+fn users_that_fill_a_room_and_the_node_leave_space_for_an_ordinary_user_and_others() {
+    let (mut clients, data) = (OwnClients::new(&source("a")), largest_data());
+    let mut refusals = Vec::new();
+    for (user, place) in (0..300).flat_map(|user| (0..256).map(move |place| (user, place))) {
+        let room = room(&if place < 16 {
+            "lobby".to_owned()
+        } else {
+            format!("{user}:{place}")
+        });
+        refusals.extend(
+            clients
+                .enter_as_user(&room, &format!("user:{user}"), data.clone())
+                .err(),
+        );
+    }
+    assert!(refusals.contains(&Full::Node));
+    assert_eq!(
+        clients.enter_as_user(&room("lobby"), "user:ann", data.clone()).err(),
+        None
+    );
+    let mut users = (300..).map(|user| clients.enter_as_user(&room("lobby"), &format!("user:{user}"), data.clone()));
+    assert_eq!(users.find_map(Result::err), Some(Full::Room));
+    assert!(fill(&mut clients, &room("lobby")).0.len() > 300);
+}
+
+#[test]
+fn the_large_rooms_of_users_leave_space_for_their_small_rooms_and_the_rooms_of_others() {
+    let mut nodes = Nodes::new(&["a", "b", "c"], &[]);
+    let mut watchers = Vec::new();
+    for room in (0..7).map(|number| room(&number.to_string())) {
+        fill(nodes.at("a"), &room);
+        fill(nodes.at("b"), &room);
+        watchers.push(nodes.views.watch(&room, Some(1), nodes.now));
+    }
+    nodes.run_for(Duration::from_secs(2));
+    nodes.at("c").enter(&room("small"), "ann", Data::default()).unwrap();
+    let entries = fill(nodes.at("c"), &room("large")).0.len();
+    watchers.push(nodes.views.watch(&room("small"), Some(1), nodes.now));
+    watchers.push(nodes.views.watch(&room("large"), None, nodes.now));
+    nodes.run_for(2 * BATCH);
+    assert_eq!(nodes.list(&room("6")), (0, json!(["a", "b"])));
+    assert_eq!(nodes.list(&room("small")), (1, json!([])));
+    assert_eq!(nodes.list(&room("large")), (entries, json!([])));
 }

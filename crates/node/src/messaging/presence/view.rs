@@ -21,6 +21,7 @@ pub(super) struct View {
     /// The entries that have come (`true`) or gone since the last update.
     changes: BTreeMap<Arc<Entry>, bool>,
     is_missing_doubted: bool,
+    is_only_for_users: bool,
     first_list_by: Option<Duration>,
     shown: watch::Sender<Shown>,
 }
@@ -46,6 +47,7 @@ impl View {
             bytes: 0,
             changes: BTreeMap::new(),
             is_missing_doubted: true,
+            is_only_for_users: true,
             first_list_by: Some(first_list_by),
             shown: watch::Sender::new(Shown {
                 room,
@@ -58,9 +60,15 @@ impl View {
         }
     }
 
-    pub(super) fn watcher(&self) -> Watcher {
+    pub(super) fn watcher(&mut self, is_user: bool) -> Watcher {
+        self.is_only_for_users &= is_user;
         let shown = self.shown.subscribe();
         Watcher { shown, version: 0 }
+    }
+
+    /// Whether all its watchers so far were users of an application.
+    pub(super) fn is_only_for_users(&self) -> bool {
+        self.is_only_for_users
     }
 
     pub(super) fn is_watched(&self) -> bool {

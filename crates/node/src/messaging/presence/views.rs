@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bellwether_mesh::NoAnswer;
+use bellwether_message::user_share::for_user;
 use bellwether_message::{Epoch, NodeId};
 
 use super::entry::{Entry, Room};
@@ -64,11 +65,12 @@ impl Views {
         self.rooms.is_empty()
     }
 
-    pub(super) fn watch(&mut self, room: &Room, now: Duration) -> Result<Watcher, Full> {
-        if let Some(view) = self.rooms.get(room) {
-            return Ok(view.watcher());
+    pub(super) fn watch(&mut self, room: &Room, rooms_of_user: Option<usize>, now: Duration) -> Result<Watcher, Full> {
+        let is_user = rooms_of_user.is_some();
+        if let Some(view) = self.rooms.get_mut(room) {
+            return Ok(view.watcher(is_user));
         }
-        if self.rooms.len() >= MAX_ROOMS {
+        if self.rooms.len() >= rooms_of_user.map_or(MAX_ROOMS, |held| for_user(MAX_ROOMS, held)) {
             return Err(Full::Watched);
         }
         *self.buckets.entry(room.bucket()).or_default() += 1;
@@ -77,7 +79,7 @@ impl Views {
             asked.open.take_if(|(_, waits)| *waits);
         }
         let view = View::new(room.clone(), now + FIRST_LIST_WITHIN);
-        Ok(self.rooms.entry(room.clone()).or_insert(view).watcher())
+        Ok(self.rooms.entry(room.clone()).or_insert(view).watcher(is_user))
     }
 
     /// Takes over the living members, this node included, and all `others` that belong to the mesh.
@@ -172,7 +174,11 @@ impl Views {
         };
         self.bytes -= view.bytes();
         change(view);
-        if self.bytes + view.bytes() > MAX_BYTES {
+        let most = match view.is_only_for_users() {
+            true => for_user(MAX_BYTES, view.bytes()),
+            false => MAX_BYTES,
+        };
+        if self.bytes + view.bytes() > most {
             view.replace(node, Vec::new());
             asked.postponed.insert(room.clone(), now + ASK_AGAIN_AFTER);
         }

@@ -9,7 +9,7 @@ use bellwether_message::{NodeId, Source};
 use bellwether_protocol::history::Survey;
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_protocol::replay::plan::{Awaited, Plan, Read, Start, Step};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::sleep;
 
 use super::after_message::{self, Undated};
@@ -57,6 +57,8 @@ pub(super) struct Run<'a> {
     in_feeds: usize,
     /// Counts all these while the replay of a client reads.
     reserved: Option<Reservation>,
+    /// Held as long as the memory, by the replay of a user.
+    user_turn: Option<OwnedSemaphorePermit>,
 }
 
 impl<'a> Run<'a> {
@@ -75,6 +77,7 @@ impl<'a> Run<'a> {
             max_ahead: NARROW_BYTES,
             in_feeds: 0,
             reserved: None,
+            user_turn: None,
         }
     }
 
@@ -380,15 +383,28 @@ impl<'a> Run<'a> {
     }
 
     /// Waits for memory, if the subscriber is a client. Until its [end](Self::end_reading), the replay does not wait for more.
+    ///
+    /// A user first waits for its own turn or a spare turn. So the many replays of one user hold up others no more than a few do.
     async fn reserve(&mut self) -> Result<(), Unsubscribed> {
         let (broker, subscriber) = (&self.locator.broker, self.subscriber);
-        self.reserved = None;
+        (self.reserved, self.user_turn) = (None, None);
+        let (memory, user) = (broker.client_memory(), broker.user());
+        let reserving = async {
+            let turn = match user {
+                None => None,
+                Some(user) => tokio::select! {
+                    biased;
+                    own = user.replay_turn.clone().acquire_owned() => own.ok(),
+                    spare = memory.spare_replays.0.clone().acquire_owned() => spare.ok(),
+                },
+            };
+            let reserved = memory.output.reserve_for(NARROW_BYTES + PARTS_BYTES, user.is_some());
+            (Some(reserved.await), turn)
+        };
         if broker.is_for_client() {
             tokio::select! {
                 biased;
-                reserved = broker.client_memory().output.reserve(NARROW_BYTES + PARTS_BYTES) => {
-                    (self.reserved, self.max_ahead) = (Some(reserved), NARROW_BYTES);
-                }
+                reserved = Box::pin(reserving) => ((self.reserved, self.user_turn), self.max_ahead) = (reserved, NARROW_BYTES),
                 () = subscriber.items.closed() => return Err(Unsubscribed),
             }
         }
@@ -416,7 +432,7 @@ impl<'a> Run<'a> {
     async fn end_reading(&mut self) -> Result<(), Unsubscribed> {
         self.reserved.iter_mut().for_each(|reserved| reserved.set(self.ahead));
         self.until_taken().await?;
-        self.reserved = None;
+        (self.reserved, self.user_turn) = (None, None);
         Ok(())
     }
 
@@ -477,7 +493,7 @@ impl<'a> Run<'a> {
         self.catch_up().await?;
         if self.plan.is_awaited(node) && !is_last {
             // It may be long until the next attempt, so the subscriber is not waited for.
-            self.reserved = None;
+            (self.reserved, self.user_turn) = (None, None);
             return Ok(());
         }
         // From here on, live messages wait in their buffer.
