@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::http::header::{ACCEPT, AUTHORIZATION, UPGRADE};
 use axum::http::uri::PathAndQuery;
-use axum::http::{HeaderMap, Method, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use bellwether_delivery::{Reason, Refusal};
 
 /// The query parameter for a token, for browsers that cannot set a header.
@@ -12,11 +12,19 @@ const TOKEN: &str = "token";
 /// Reads the token of a request, and removes it from its target so that later code cannot log or repeat it.
 ///
 /// The token is in `Authorization: Bearer`. One in the query is only accepted where browsers have no other way: for
-/// event streams and WebSockets.
+/// event streams and WebSockets. To these, a browser adds the Basic password of the site, which is not meant for the node.
 pub(crate) fn take_token(request: &mut Request) -> Result<Option<String>, Refusal> {
-    let in_query = take_query_token(request);
-    let in_header = bearer(request.headers())?;
-    Ok(in_header.or(in_query.filter(|_| may_use_query_token(request))))
+    let in_query = take_query_token(request).filter(|_| may_use_query_token(request));
+    let is_basic = |value: &HeaderValue| {
+        value
+            .as_bytes()
+            .get(..6)
+            .is_some_and(|start| start.eq_ignore_ascii_case(b"basic "))
+    };
+    if in_query.is_some() && request.headers().get_all(AUTHORIZATION).iter().all(is_basic) {
+        return Ok(in_query);
+    }
+    Ok(bearer(request.headers())?.or(in_query))
 }
 
 /// Whether the target of a request has a token, which [`take_token`] removes.
@@ -119,6 +127,13 @@ mod tests {
             ("GET", "/a?token=t", &[sse], Some("t"), "/a"),
             ("GET", "/a?b=1&token=t&c=%20", &[sse], Some("t"), "/a?b=1&c=%20"),
             ("GET", "/a?token=t", &[socket], Some("t"), "/a"),
+            (
+                "GET",
+                "/a?token=t",
+                &[socket, ("authorization", "Basic c2VjcmV0")],
+                Some("t"),
+                "/a",
+            ),
             ("GET", "/a?token=t", &[], None, "/a"),
             ("POST", "/a?token=t&b", &[sse], None, "/a?b"),
             ("GET", "/a?token", &[sse], None, "/a"),

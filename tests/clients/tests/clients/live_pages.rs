@@ -105,6 +105,72 @@ async fn through_the_proxy_a_visitor_gets_nothing_and_a_user_only_its_topics() {
 }
 
 #[tokio::test]
+async fn the_proxy_serves_pages_of_listed_origins_on_a_site_with_a_password() {
+    const PAGE: &str = "https://app.example";
+    let lab = Lab::default();
+    let (config, listener) = configure(&lab, "a");
+    let node = lab.node("a").config(&config).variable("BELLWETHER_HTTP_ORIGINS", PAGE);
+    let node = node.start().await;
+    let passwords = lab.write("passwords", "ann:{PLAIN}secret\n");
+    let of_site = format!("auth_basic shop; auth_basic_user_file {};", passwords.display());
+    let (_nginx, site) = start_nginx(&lab, &[listener], &of_site).await;
+    let wanted = r#"POST /v1/tokens {"name":"ann","allow_subscribe":["events:room"]}"#;
+    let made = node.client().await.call(wanted).await.json();
+    let token = made["token"].as_str().unwrap();
+
+    let (bearer, password) = (format!("Bearer {token}"), ("authorization", "Basic YW5uOnNlY3JldA=="));
+    let (listed, foreign) = (("origin", PAGE), ("origin", "https://other.example"));
+    let (marked, events) = (("sec-fetch-site", "same-site"), ("accept", "text/event-stream"));
+    let (bearer, preflight) = (("authorization", &*bearer), ("access-control-request-method", "GET"));
+    let socket = [&UPGRADE[..], &[password, marked]].concat();
+    for (request, headers, status, allowed) in [
+        ("GET /", &[][..], 401, None),
+        ("GET /v1/subscribe?pattern=events/room", &[events, password], 401, None),
+        (
+            "GET /v1/subscribe?pattern=events/room&token=TOKEN",
+            &[events, password],
+            200,
+            None,
+        ),
+        (
+            "GET /v1/subscribe?pattern=events/room&token=TOKEN",
+            &[events, listed, marked],
+            200,
+            Some(PAGE),
+        ),
+        (
+            "GET /v1/subscribe?pattern=events/room&token=TOKEN",
+            &[events, foreign, marked],
+            403,
+            None,
+        ),
+        ("GET /v1/presence/events/room", &[bearer], 200, None),
+        (
+            "OPTIONS /v1/presence/events/room",
+            &[listed, marked, preflight],
+            204,
+            Some(PAGE),
+        ),
+        (
+            "GET /v1/presence/events/room",
+            &[bearer, listed, marked],
+            200,
+            Some(PAGE),
+        ),
+        ("GET /v1/socket", &[listed, marked], 401, Some(PAGE)),
+        ("GET /v1/socket?token=TOKEN", &socket, 101, None),
+        ("GET /socket/websocket?vsn=2.0.0&token=TOKEN", &socket, 101, None),
+    ] {
+        let (method, path) = request.split_once(' ').unwrap();
+        let mut client = Client::over(TcpStream::connect(site).await.unwrap(), "shop.example").await;
+        let answer = client.begin(method, &path.replace("TOKEN", token), headers, "").await;
+        let origin = answer.headers().get("access-control-allow-origin");
+        let found = (answer.status().as_u16(), origin.map(|origin| origin.to_str().unwrap()));
+        assert_eq!(found, (status, allowed), "{request} {headers:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_client_publishes_once_asks_renews_and_says_why_it_is_refused() {
     check_client(None).await;
 }
