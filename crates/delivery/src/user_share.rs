@@ -2,11 +2,11 @@
 
 use bellwether::{Draft, Node, UserShare};
 use bellwether_access::{Held, Session, UserAccount};
+use bellwether_message::USER;
 use bellwether_message::user_share::for_user;
 use tokio::time::sleep;
 
 use crate::refusal::{Reason, Refusal};
-use crate::users::USER;
 
 /// Patterns in the subscriptions of all users. A pattern takes memory in each subscription, also if the node has it already.
 const MAX_HELD_PATTERNS: usize = 1 << 20;

@@ -1,13 +1,26 @@
 //! What the users of an application may not do, whatever their topics, and the stamp on their messages.
 
 use bellwether::messages::IDEMPOTENCY_KEY;
-use bellwether::{Draft, Instance};
+use bellwether::{Draft, HeaderError, Headers, Instance};
 use bellwether_access::Caller;
+use bellwether_message::{USER, USER_DATA_PREFIX};
 
 use crate::refusal::{Reason, Refusal};
 
-/// Header with the name of the user that has published a message. The listener for NATS takes no header that begins like this.
-pub(crate) const USER: &str = "bellwether-user";
+/// Beginnings of the headers that streams, buckets, work groups and processes write, and then rely on.
+const OF_NODES: [&str; 11] = [
+    "appended-as",
+    "bellwether-",
+    "copied-from-topic",
+    "dead-letter-",
+    "kv-operation",
+    "origin-id",
+    "origin-stated",
+    "process-run",
+    "process-topic",
+    "stream-version",
+    "unchecked-condition",
+];
 /// Beginning of the headers by which a message could delete others in a stream.
 const OF_NATS: &str = "nats-";
 
@@ -48,7 +61,25 @@ pub(crate) fn stamp(caller: &Caller, draft: &mut Draft) -> Result<(), Refusal> {
         keep_apart(caller, &mut key);
         draft.headers.replace(IDEMPOTENCY_KEY, &key).map_err(too_long)?;
     }
-    draft.headers.push(USER, name).map_err(too_long)
+    draft.headers = headers_of_user(name, &draft.headers).map_err(too_long)?;
+    Ok(())
+}
+
+/// The name comes first, because a copy of a message that lacks space loses its last headers.
+fn headers_of_user(name: &str, given: &Headers) -> Result<Headers, HeaderError> {
+    let mut headers = Headers::default();
+    headers.push(USER, name)?;
+    for (header, value) in given.view().iter() {
+        // In the environment of a worker's command, case and punctuation do not tell headers apart.
+        let plain = header
+            .to_ascii_lowercase()
+            .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        match OF_NODES.iter().any(|own| plain.starts_with(own)) {
+            true => headers.push(&format!("{USER_DATA_PREFIX}{header}"), value)?,
+            false => headers.push(header, value)?,
+        }
+    }
+    Ok(headers)
 }
 
 /// Puts the name of a user before its idempotency key. Otherwise the user could have a later message of another client dropped

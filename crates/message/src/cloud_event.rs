@@ -8,7 +8,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::json::on_one_line;
-use crate::{Envelope, MessageId, TRACEPARENT, TRACESTATE};
+use crate::{Envelope, HeadersView, MessageId, TRACEPARENT, TRACESTATE};
 
 /// Version of the specification.
 pub const SPEC_VERSION: &str = "1.0";
@@ -17,8 +17,10 @@ pub const PREFIX: &str = "ce-";
 /// Header that lists the attributes whose values are not text, separated by commas.
 pub const TYPED: &str = "cloudevents-typed";
 
+/// Attribute with the name of the [user](HeadersView::user) who has published the message.
+const USER: &str = "bellwetheruser";
 /// Attributes taken from the message itself. Headers cannot override them.
-const OWN: [&str; 18] = [
+const OWN: [&str; 19] = [
     "specversion",
     "id",
     "source",
@@ -35,11 +37,12 @@ const OWN: [&str; 18] = [
     "reportingnode",
     "originatingnode",
     "topic",
+    USER,
     TRACEPARENT,
     TRACESTATE,
 ];
 
-/// Serializes a message as a CloudEvent, with the attributes that its publisher gave it.
+/// Serializes a message as a CloudEvent, with the attributes that its publisher gave it, unless that is a user.
 #[derive(Debug, Clone, Copy)]
 pub struct CloudEvent<'a> {
     envelope: &'a Envelope,
@@ -72,7 +75,8 @@ impl Serialize for CloudEvent<'_> {
             Some((id, topic)) => (id.clone(), topic),
             None => (envelope.id(), head.topic),
         };
-        let headers = head.headers();
+        let user = head.headers().user();
+        let headers = user.map_or(head.headers(), |_| HeadersView::unchecked(""));
         let ce_header = |name: &str| headers.get(&format!("{PREFIX}{name}"));
         let typed = headers.get(TYPED).unwrap_or_default();
         let attribute = |name: &str, text: &str| -> Value {
@@ -115,6 +119,9 @@ impl Serialize for CloudEvent<'_> {
         map.serialize_entry("messageid", &message_id)?;
         map.serialize_entry("reportingnode", envelope.reporting_node())?;
         map.serialize_entry("originatingnode", originating_node)?;
+        if let Some(user) = user {
+            map.serialize_entry(USER, user)?;
+        }
         for name in [TRACEPARENT, TRACESTATE] {
             // Several values of a header form one list. Without a value, a `ce-` header of that name counts too.
             let values: Vec<&str> = headers.values(name).collect();

@@ -80,7 +80,7 @@ pub use self::node_id::{LabelEnd, MAX_NODE_ID_BYTES, MAX_NODE_LABEL_BYTES, NodeI
 pub use self::open::{MAX_BODY_BYTES, Opener, Verified, VerifyError};
 pub use self::order_key::{OrderKey, OrderKeyError};
 pub use self::pattern::Pattern;
-pub use self::publisher_headers::{EXPIRES_AT, IDEMPOTENCY_KEY, LONG_SUBJECT, NATS_MESSAGE_ID};
+pub use self::publisher_headers::{EXPIRES_AT, IDEMPOTENCY_KEY, LONG_SUBJECT, NATS_MESSAGE_ID, USER, USER_DATA_PREFIX};
 pub use self::seal::{Absorbed, FrameKind, SealError, Sealer};
 pub use self::segment::{Piece, Segment};
 pub use self::severity::{Severity, SeverityError};

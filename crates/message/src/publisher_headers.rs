@@ -11,11 +11,21 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub const NATS_MESSAGE_ID: &str = "nats-msg-id";
 /// Header with the NATS subject of a message whose topic is a shortened form of it.
 pub const LONG_SUBJECT: &str = "bellwether-subject";
+/// Header with the name of the user of an application who has published the message. Only the node sets it.
+pub const USER: &str = "bellwether-user";
+/// Comes before the name of a user's header wherever that name would have a meaning, so that the header is only data.
+pub const USER_DATA_PREFIX: &str = "user-";
 
 impl<'a> HeadersView<'a> {
     /// The time after which the message is of no use to workers, if the publisher has named one that can be read.
     pub fn expires_at(&self) -> Option<Timestamp> {
         self.values(EXPIRES_AT).next()?.parse().ok()
+    }
+
+    /// The user of an application who has published the message. Its other headers are a stranger's text: no format may
+    /// present them as attributes or as a status.
+    pub fn user(&self) -> Option<&'a str> {
+        self.get(USER)
     }
 
     /// The key by which the message is recognized when it is published again. An empty value counts as no key.

@@ -1,5 +1,7 @@
 //! The header block of a message: the line `NATS/1.0`, lines `Name: value`, and an empty line.
 
+use bellwether_message::cloud_event;
+
 /// The beginning of every block; a status may follow.
 const VERSION: &str = "NATS/1.0";
 /// Prefix of the mesh's own headers. They are written by the node that delivers a message, so that no publisher can
@@ -67,6 +69,14 @@ pub(crate) fn parse(block: &[u8]) -> Result<Vec<Line<'_>>, &'static str> {
 pub(crate) fn own_name(name: &str) -> Option<&str> {
     let (prefix, rest) = name.split_at_checked(OWN_PREFIX.len())?;
     prefix.eq_ignore_ascii_case(OWN_PREFIX).then_some(rest)
+}
+
+/// Whether clients would take a header for more than data: for the status of the server, which their libraries keep in `Status`
+/// and `Description`, for the type of the payload, or for an attribute of a CloudEvent.
+pub(crate) fn has_meaning(name: &str) -> bool {
+    let line = Line::Header(name, "");
+    let mut names = [STATUS, "Status", "Description", CONTENT_TYPE].into_iter();
+    names.any(|known| line.is_named(known)) || line.begins_with(cloud_event::PREFIX)
 }
 
 /// Writes the first line of a block, with the status unless that is empty.

@@ -2,7 +2,7 @@
 //!
 //! Clients that understand headers also get the origin of a message: `Bellwether-Message-Id`, `-Originating-Node`,
 //! `-Reporting-Node`, `-Event`, `-Timestamp`, `-Correlation-Id`, `-Causation-Id`, and `Content-Type` unless the payload
-//! is plain bytes. The publisher's own headers follow.
+//! is plain bytes. The publisher's own headers follow. Every client with headers gets `bellwether-user`.
 //!
 //! On a subject that names no instance, a message with only a payload is sent without headers, as a NATS server would:
 //! reading ours costs a client four times as much as the message itself.
@@ -13,8 +13,8 @@ use bellwether::messages::{EXPIRES_AT, IDEMPOTENCY_KEY};
 use bellwether::streams::{APPENDED_AS, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED, is_of_stream};
 use bellwether::{ContentType, DEFAULT_EVENT, Envelope, Head, Instance, Timestamp};
 use bellwether_delivery::{Inserted, write_payload};
-use bellwether_message::LONG_SUBJECT;
 use bellwether_message::copy::COPIED_FROM;
+use bellwether_message::{LONG_SUBJECT, USER, USER_DATA_PREFIX};
 
 use crate::destination::Destination;
 use crate::headers::{self, CONTENT_TYPE, STATUS, TTL};
@@ -295,7 +295,8 @@ impl MessageEncoder {
         let block = &mut self.block;
         block.clear();
         let carried = head.headers();
-        headers::begin(carried.get(STATUS).unwrap_or_default(), block);
+        let is_of_user = carried.user().is_some();
+        headers::begin(carried.get(STATUS).filter(|_| !is_of_user).unwrap_or_default(), block);
         if choice == HeaderChoice::WithOrigin {
             let source = envelope.source();
             let (instance, node, epoch, seq) = (envelope.instance(), &source.node, source.epoch, envelope.seq());
@@ -331,17 +332,20 @@ impl MessageEncoder {
             }
         }
         // A publisher's header that cannot be written from the content type is among the others.
-        let has_type = carried.values(CONTENT_TYPE).next().is_some();
+        let has_type = !is_of_user && carried.values(CONTENT_TYPE).next().is_some();
         match head.content_type() {
             ContentType::Bytes => {}
             _ if has_type => {}
             kind => headers::write(CONTENT_TYPE, kind.name(), block),
         }
         for (name, value) in visible_headers(head, choice) {
-            // A client of another protocol may have sent headers with our names; the true ones are written above.
-            if name != STATUS && headers::own_name(name).is_none() {
-                headers::write(name, value, block);
+            if is_of_user && headers::has_meaning(name) {
+                block.extend_from_slice(USER_DATA_PREFIX.as_bytes());
+            } else if name == STATUS || (name != USER && headers::own_name(name).is_some()) {
+                // A client of another protocol may have sent headers with our names; the true ones are written above.
+                continue;
             }
+            headers::write(name, value, block);
         }
         headers::end(block);
     }

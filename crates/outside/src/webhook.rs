@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bellwether::work::{GroupError, GroupName, GroupSettings, Job};
 use bellwether::{Instance, MessageId, Node, Timestamp};
+use bellwether_message::USER;
 use bellwether_message::cloud_event::CloudEvent;
+use bellwether_text::percent_encoded;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
@@ -138,13 +140,14 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
     };
     let request = || {
         let (content_type, body) = body(&sending.routed.endpoint, &job, &id);
-        let headers = headers(
+        let mut headers = headers(
             &sending.routed.endpoint,
             &webhook_id(&id),
             content_type,
             &body,
             sending.node.timestamp(),
         )?;
+        headers.extend(user_header(&job));
         Ok((headers, body))
     };
     let next = {
@@ -163,6 +166,13 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
         // The endpoint is disabled now, so the message waits until it is enabled.
         Next::Gone => job.retry(Duration::ZERO),
     }
+}
+
+/// Names the user who has published a message. Servers disagree about other bytes than ASCII in a header.
+fn user_header(job: &Job) -> Option<(HeaderName, HeaderValue)> {
+    let user = job.envelope().head().headers().user()?;
+    let encoded = percent_encoded(user, |byte| byte != b'%');
+    Some((HeaderName::from_static(USER), encoded.try_into().ok()?))
 }
 
 fn body(endpoint: &Endpoint, job: &Job, id: &MessageId) -> (HeaderValue, Bytes) {

@@ -139,7 +139,7 @@ impl NatsClient {
 
 /// Reads `length` bytes, and keeps the first of them.
 async fn beginning(stream: &mut BufReader<TcpStream>, length: u64) -> std::io::Result<String> {
-    let mut kept = vec![0; length.min(4096) as usize];
+    let mut kept = vec![0; length.min(8192) as usize];
     stream.read_exact(&mut kept).await?;
     tokio::io::copy_buf(&mut stream.take(length - kept.len() as u64), &mut tokio::io::sink()).await?;
     Ok(String::from_utf8_lossy(&kept).into_owned())

@@ -237,7 +237,7 @@ async fn check_bucket([a, b, c]: [&Server; 3]) {
 }
 
 /// Three linked nodes, which may send webhooks to the loopback interface.
-async fn three_servers() -> [Server; 3] {
+pub(crate) async fn three_servers() -> [Server; 3] {
     let lab = Lab::default();
     lab.three_embedded().await.map(|node| {
         let settings = Settings {
@@ -249,7 +249,7 @@ async fn three_servers() -> [Server; 3] {
     })
 }
 
-async fn wait_until_known(servers: [&Server; 2], path: &str) {
+pub(crate) async fn wait_until_known(servers: [&Server; 2], path: &str) {
     let request = format!("GET /v1/{path}");
     for server in servers {
         eventually(path, async || server.call(&owner(), &request).await.status == 200).await;
@@ -260,18 +260,18 @@ async fn client(server: &Server) -> Client {
     Client::connect(server.http).await.with_token(&owner())
 }
 
-async fn open(server: &Server, path: &str) -> Lines {
+pub(crate) async fn open(server: &Server, path: &str) -> Lines {
     client(server).await.open_path(path).await
 }
 
-async fn web_socket(server: &Server) -> Http {
+pub(crate) async fn web_socket(server: &Server) -> Http {
     let mut socket = Http::web_socket(server.http, &owner(), "/v1/socket").await;
     assert!(socket.frame().await.contains("hello"));
     socket
 }
 
 /// Joins a Phoenix channel.
-async fn channel(server: &Server, topic: &str) -> Http {
+pub(crate) async fn channel(server: &Server, topic: &str) -> Http {
     let mut socket = Http::web_socket(server.http, &owner(), "/socket/websocket?vsn=2.0.0").await;
     socket
         .send_frame(&format!(r#"["1","1","{topic}","phx_join",{{}}]"#))
@@ -291,7 +291,7 @@ fn nats_json(subjects: &str, headers: &str, json: &str) -> String {
 }
 
 /// Takes a job of a work group, and answers it.
-async fn take(server: &Server, group: &str, answer: &str) -> String {
+pub(crate) async fn take(server: &Server, group: &str, answer: &str) -> String {
     let request = format!("POST /v1/work/{group}/take?max=1");
     let job = eventually(group, async || {
         server.call(&owner(), &request).await.parse::<Vec<Value>>().pop()

@@ -36,6 +36,7 @@ list_routes! {
     /// `{"presence_change"}`.
     /// A CloudEvent also has `messageid`, `reportingnode` and `originatingnode`, and `topic` if that differs from
     /// `subject`. Of the message's headers it has only `traceparent`, `tracestate` and those that begin with `ce-`.
+    /// The message of a user has none of its headers, and the user's name in `bellwetheruser`.
     /// Notices are CloudEvents whose `type` begins with `dev.bellwether.`. Outside `logging`, `text` is searched for in
     /// the topic, the event tag and the payload. Give only one of `host` and `origin`. With `last` or `until`, `from`
     /// can only be a time, and by default all history is read. With `until`, items have no cursors. For `last`, a node

@@ -9,6 +9,9 @@ use bellwether_lock::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, Command};
 
+/// Variable with the name of the user who has published the message; empty for the messages of other clients.
+pub(crate) const USER_VARIABLE: &str = "BELLWETHER_HEADER_BELLWETHER_USER";
+
 /// Reads process groups, each once when it begins and once when it has ended, until the program that writes them is
 /// gone. Then it kills the groups that are left.
 const GUARD: &str = r#"
@@ -112,6 +115,7 @@ pub(crate) fn for_message(command: &str, message: &Message) -> Command {
             message.correlation_id.as_deref().unwrap_or_default(),
         )
         .env("BELLWETHER_REPLY_TO", message.reply_to.as_deref().unwrap_or_default())
+        .env(USER_VARIABLE, message.headers.view().user().unwrap_or_default())
         .stdin(Stdio::piped())
         .kill_on_drop(true);
     shell

@@ -42,8 +42,8 @@ pub(crate) struct Reply {
     #[arg(required_unless_present_any = ["command", "echo"])]
     payload: Option<Input>,
     /// Reply with the output of this shell command, run once per request with the payload on standard input and
-    /// BELLWETHER_TOPIC, _INSTANCE, _EVENT, _ID, _REPLY_TO, _CORRELATION_ID, _CONTENT_TYPE, _ORIGINATING_NODE and
-    /// _REPORTING_NODE in its environment; if it fails, no reply is sent
+    /// BELLWETHER_TOPIC, _INSTANCE, _EVENT, _ID, _REPLY_TO, _CORRELATION_ID, _CONTENT_TYPE, _ORIGINATING_NODE,
+    /// _REPORTING_NODE and _HEADER_BELLWETHER_USER in its environment; if it fails, no reply is sent
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["payload", "echo"])]
     command: Option<String>,
     /// Reply with the payload of the request

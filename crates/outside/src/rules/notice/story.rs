@@ -32,11 +32,7 @@ fn link(incident: &Incident, urls: &[(NodeId, String)]) -> Option<String> {
 
 /// Also encodes `_` and `~`, so that no service finds markup in a link.
 fn encoded(text: &str) -> String {
-    let of_byte = |byte: u8| match byte.is_ascii_alphanumeric() || b"-.".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(of_byte).collect()
+    bellwether_text::percent_encoded(text, |byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use tokio::process::ChildStderr;
 use tokio::time::timeout;
 
 use super::JobAnswer;
-use crate::commands::messaging::message_command::{Guard, for_message, wait_with_input};
+use crate::commands::messaging::message_command::{Guard, USER_VARIABLE, for_message, wait_with_input};
 use crate::failure::print_stderr;
 use crate::output::printable;
 use crate::stderr::Stderr;
@@ -83,9 +83,10 @@ impl JobCommand {
             .env("BELLWETHER_JOB", job.id())
             .env("BELLWETHER_DELIVERY", job.delivery().to_string())
             .stderr(Stdio::piped());
-        for (name, value) in job.message().headers.view().iter() {
-            command.env(variable(name), value);
-        }
+        let headers = job.message().headers.view().iter();
+        let variables = headers.map(|(name, value)| (variable(name), value));
+        // A header such as `bellwether_user` must not name a user.
+        command.envs(variables.filter(|(variable, _)| variable != USER_VARIABLE));
         let mut running = self.guard.run(&mut command)?;
         let stderr = running.child.stderr.take();
         let ending = async {
