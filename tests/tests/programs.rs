@@ -38,6 +38,7 @@ mod processes {
     mod team;
     mod trends;
     mod unauthenticated_peers;
+    mod user_names;
     mod zones;
 }
 

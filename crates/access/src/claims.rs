@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::policy::Principal;
 use crate::rules::Grant;
+use crate::user::MAX_USER_NAME_BYTES;
 
 /// The longest time that a token can be valid: a year.
 pub const MAX_TOKEN_AGE: Duration = Duration::from_secs(365 * 86_400);
@@ -132,6 +133,15 @@ pub enum ClaimsError {
         "`{given}` cannot be a name; use 1 to 64 characters out of a-z, A-Z, 0-9, `.`, `_`, `@` and `-`, but not `anonymous`"
     )]
     Name {
+        /// The name that was given, shortened.
+        given: String,
+    },
+    /// The name of a user is invalid.
+    #[error(
+        "`{given}` cannot be a name of a user; use 1 to {MAX_USER_NAME_BYTES} bytes of printable text without `:`, `*`, `/` \
+         and outer blanks, but not `+` alone"
+    )]
+    UserName {
         /// The name that was given, shortened.
         given: String,
     },

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use bellwether_message::{Instance, Pattern, TopicError, string_conversions};
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// The topics that are allowed or denied: `metrics:*`, `events/orders:+:new`, or `*`.
 ///
@@ -36,6 +37,21 @@ impl Permission {
         }
     }
 
+    /// Parses a permission for a user. A level that is the user's name is never taken for a mistake, although it may have a comma.
+    ///
+    /// # Errors
+    /// [`PermissionError`]
+    pub fn for_user(text: &str, name: &str) -> Result<Self, PermissionError> {
+        Self::parse(text, |level| level == name)
+    }
+
+    /// Deserializes what a token allows, where any level may be the name of a user. A mistake there would allow nothing.
+    pub(crate) fn deserialize_allowed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Self>, D::Error> {
+        let texts = Vec::<String>::deserialize(deserializer)?;
+        let parsed = texts.iter().map(|text| Self::parse(text, |_| true));
+        parsed.collect::<Result<_, _>>().map_err(D::Error::custom)
+    }
+
     /// The pattern of the topics.
     pub fn pattern(&self) -> &Pattern {
         &self.pattern
@@ -53,13 +69,8 @@ impl Permission {
             None => !matches!(instance, Instance::Security | Instance::Audit),
         }
     }
-}
 
-impl FromStr for Permission {
-    type Err = PermissionError;
-
-    /// White space around the text and its levels is not part of it.
-    fn from_str(text: &str) -> Result<Self, PermissionError> {
+    fn parse(text: &str, is_name: impl Fn(&str) -> bool) -> Result<Self, PermissionError> {
         let text = trim(text);
         let (scope, pattern) = match text.find([':', '/']) {
             Some(at) => (text[..at].trim_end(), &text[at + 1..]),
@@ -74,13 +85,23 @@ impl FromStr for Permission {
             ),
         };
         let levels: Vec<&str> = pattern.split(':').map(trim).collect();
+        let without_names = levels.iter().map(|level| if is_name(level) { "NAME" } else { level });
+        check_intent(&Vec::from_iter(without_names).join(":"))?;
         let pattern = levels.join(":");
-        check_intent(&pattern)?;
         let pattern = Pattern::new(&pattern).map_err(|source| PermissionError::Pattern {
             given: excerpt(&pattern),
             source,
         })?;
         Ok(Self { instance, pattern })
+    }
+}
+
+impl FromStr for Permission {
+    type Err = PermissionError;
+
+    /// White space around the text and its levels is not part of it.
+    fn from_str(text: &str) -> Result<Self, PermissionError> {
+        Self::parse(text, |_| false)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::claims::ClaimsError;
 use crate::limits::{Limits, LimitsOverride};
 use crate::permission::{Permission, PermissionError};
 use crate::rules::Grant;
-use crate::user::USER_PREFIX;
+use crate::user::{USER_PREFIX, check_user_name};
 
 /// The name of clients without credentials.
 pub const ANONYMOUS: &str = "anonymous";
@@ -157,9 +157,12 @@ impl Principal {
     /// Checks whether a text is a name that can be blocked: that of a principal, or `user:NAME`.
     ///
     /// # Errors
-    /// [`ClaimsError::Name`] if it is not.
+    /// [`ClaimsError::Name`] or [`ClaimsError::UserName`] if it is not.
     pub fn check_name_to_block(name: &str) -> Result<(), ClaimsError> {
-        Self::check_name(name.strip_prefix(USER_PREFIX).unwrap_or(name))
+        match name.strip_prefix(USER_PREFIX) {
+            Some(user) => check_user_name(user),
+            None => Self::check_name(name),
+        }
     }
 }
 

@@ -26,9 +26,11 @@ const QUEUE: &str = "$queue:";
 pub struct Grant {
     /// Topics that the holder may publish to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "Permission::deserialize_allowed")]
     pub allow_publish: Vec<Permission>,
     /// Topics that the holder may receive.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "Permission::deserialize_allowed")]
     pub allow_subscribe: Vec<Permission>,
     /// Topics that the holder may not publish to.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 pub(crate) use bellwether_message::user_share::USER_PREFIX;
 use bellwether_message::{Instance, Pattern, Timestamp, Topic};
+use bellwether_text::excerpt;
+use bellwether_text::value::{controls_terminal, trim};
 
 use crate::caller::Caller;
 use crate::claims::{Claims, ClaimsError, TokenId};
@@ -15,8 +17,21 @@ use crate::token::TokenError;
 
 /// The longest time that a user's token can be valid: a day.
 pub const MAX_USER_TOKEN_AGE: Duration = Duration::from_secs(86_400);
+/// Longest name of a user, in bytes of UTF-8.
+pub(crate) const MAX_USER_NAME_BYTES: usize = 128;
 /// The topic of `events` whose publishers may make tokens for users. Nothing is published there, and no wildcard allows it.
 pub(crate) const TOKENS: &str = "$tokens";
+
+/// Checks the name of a user. Backends build topics and permissions from it, so it must be one level that is no wildcard, and
+/// that a permission does not trim. A `/` ends the name in an idempotency key.
+pub(crate) fn check_user_name(name: &str) -> Result<(), ClaimsError> {
+    let is_refused = |character| controls_terminal(character) || matches!(character, ':' | '*' | '/');
+    let fits = (1..=MAX_USER_NAME_BYTES).contains(&name.len());
+    match fits && name != "+" && trim(name) == name && !name.contains(is_refused) {
+        true => Ok(()),
+        false => Err(ClaimsError::UserName { given: excerpt(name) }),
+    }
+}
 
 /// The limits of each user. The general limits apply where they are lower.
 pub(crate) fn limits(general: &Limits) -> Limits {
@@ -75,9 +90,11 @@ impl Caller {
         if let Some(other) = wanted.find(|permission| !is_for_users(permission)) {
             return Err(UserTokenError::Topics(other.clone()));
         }
-        let mut claims = Claims::new(id, &request.name, grant, now, request.age)?;
+        check_user_name(&request.name)?;
+        // `new` takes only the name of a principal.
+        let mut claims = Claims::new(id, "user", grant, now, request.age)?;
         self.restrict(&mut claims.grant)?;
-        claims.name.insert_str(0, USER_PREFIX);
+        claims.name = format!("{USER_PREFIX}{}", request.name);
         claims.maker = Some(self.name().to_owned());
         let own = self.token();
         if let Some(own) = own {

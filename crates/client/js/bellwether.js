@@ -574,7 +574,8 @@ async function fetchToken(getToken, number, timeoutMs) {
 /** A token is `bwt1_CLAIMS.SIGNATURE`. The node judges any other text. @param {string} token @returns {Frame} */
 function readClaims(token) {
   try {
-    return { ...JSON.parse(atob(token.slice('bwt1_'.length, token.indexOf('.')).replaceAll('-', '+').replaceAll('_', '/'))) };
+    const bytes = atob(token.slice('bwt1_'.length, token.indexOf('.')).replaceAll('-', '+').replaceAll('_', '/'));
+    return { ...JSON.parse(new TextDecoder().decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)))) };
   } catch {
     return {};
   }

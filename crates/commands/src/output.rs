@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
+use bellwether_text::value::controls_terminal;
 use clap::Args;
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -181,12 +182,6 @@ fn printable_json(bytes: &[u8]) -> Cow<'_, [u8]> {
         }
     }
     Cow::Owned(escaped.into_bytes())
-}
-
-/// Control characters, and those that reorder text on the screen (Unicode's bidirectional controls).
-fn controls_terminal(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -9,6 +9,12 @@ pub fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || INVISIBLE.contains(&c))
 }
 
+/// Whether a character is a control character, breaks a line, or reorders text on the screen (Unicode's bidirectional controls).
+pub fn controls_terminal(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Removes white space and one pair of quotes around a value: `docker run --env-file` leaves the quotes that a shell
 /// and systemd remove.
 pub fn unquote(text: &str) -> &str {

@@ -83,15 +83,17 @@ const stories = {
   },
 
   async "a reply comes through the user's own inbox"() {
-    const [backend, ann] = [connectBackend(), connect('ann.b@c', ['prices:*', '_inbox:ann.b@c:*'])];
+    const { info } = await (await fetch(`${node}/openapi.json`)).json();
+    const name = info.version.startsWith('0.7.') ? 'ann.b@c' : 'auth0|José, "$&" 50%+😀';
+    const [backend, ann] = [connectBackend(), connect(name, ['prices:*', `_inbox:${name}:*`])];
     const asked = await follow(backend, 'prices:ask');
     asked.on('message', ({ payload, reply_to }) => payload && backend.publish(reply_to, 3 * payload));
     const replies = await Promise.all([1, 2].map((pieces) => ann.request('events/prices:ask', pieces)));
     assert.deepEqual(replies.map(({ payload }) => payload), [3, 6]);
-    assert.match(asked.got.message[0].reply_to, /^events\/_inbox:ann\.b@c:/);
+    assert.deepEqual(asked.got.message[0].reply_to.split(':').slice(0, 2), ['events/_inbox', name]);
     assert.equal((await backend.request('events/prices:ask', 4)).payload, 12);
     await fails(ann.request('events/prices:nobody', 1), 'no_responders');
-    await fails(connect('bob', ['prices:*', '_inbox:ann.b@c:*']).request('events/prices:ask', 1), 'denied');
+    await fails(connect('bob', ['prices:*', `_inbox:${name}:*`]).request('events/prices:ask', 1), 'denied');
 
     const unanswered = fails(ann.request('events/prices:ask', 0), 'no_reply');
     await ann.publish('events/prices:later', 0);

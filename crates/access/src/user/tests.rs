@@ -63,11 +63,52 @@ fn a_user_gets_only_what_its_maker_has_on_events() {
         ("ann", "", "*", HOUR, "not for users"),
         ("ann", "", "", 25 * HOUR, "a second to a day"),
         ("ann", "", "", Duration::from_millis(999), "a second to a day"),
-        ("user:ann", "", "", HOUR, "cannot be a name"),
-        ("*", "", "", HOUR, "cannot be a name"),
     ] {
         let err = make(&shop, name, publish, subscribe, age).unwrap_err().to_string();
         assert!(err.contains(words), "{name} {publish} {subscribe}: {err}");
+    }
+}
+
+#[test]
+fn a_name_is_printable_text_that_is_one_level_of_a_permission() {
+    let (access, shop) = backend(Policy::closed());
+    let longest = "é".repeat(64);
+    for name in [
+        "auth0|5f7c",
+        "ann+shop@example.org",
+        "Doe, J.; \"jr\"",
+        "my events",
+        "#",
+        "anonymous",
+        &longest,
+    ] {
+        let request = UserTokenRequest {
+            name: name.to_owned(),
+            allow_publish: Vec::new(),
+            allow_subscribe: vec![Permission::for_user(&format!("events:_inbox:{name}:*"), name).unwrap()],
+            age: HOUR,
+        };
+        let (token, _) = shop.make_user_token(request, TokenId::new([2; 8]), at(0)).unwrap();
+        let user = access.authenticate(Credentials::Token(&token), at(0)).unwrap();
+        assert_eq!(user.user_name(), Some(name));
+        let may_receive = |owner| user.may_receive(Instance::Events, &format!("_inbox:{owner}:1"));
+        assert_eq!([name, "bob"].map(may_receive), [true, false]);
+        assert_eq!(Principal::check_name_to_block(user.name()), Ok(()));
+    }
+    assert!(Permission::for_user("events:a,b", "ann").is_err());
+    let too_long = format!("{longest}e");
+    let unprintable = ["a\nb", "a\tb", "a\u{85}b", "a\u{202e}b", "a\u{2028}b"];
+    let with_blanks = [" ann", "ann\u{a0}", "\u{feff}ann", "ann\u{200b}"];
+    for name in [
+        &["", "+", "*", "a*", "user:ann", "a/b", &too_long][..],
+        &unprintable,
+        &with_blanks,
+    ]
+    .concat()
+    {
+        let err = make(&shop, name, "", "", HOUR).unwrap_err().to_string();
+        assert!(err.contains("cannot be a name of a user"), "{name:?}: {err}");
+        assert!(Principal::check_name_to_block(&format!("user:{name}")).is_err());
     }
 }
 

@@ -14,6 +14,7 @@ use bellwether_delivery::{Reason, Refusal, Transport};
 use bellwether_text::{excerpt, quantity};
 use serde::Deserialize;
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use crate::http::body::read_json;
 use crate::http::credentials::bearer;
@@ -29,7 +30,8 @@ const DEFAULT_AGE: Duration = Duration::from_secs(3_600);
 list_routes! {
     /// Make a token for a user of an application
     /// It can only publish and subscribe on `events`, where the client may. `expires` is at most 24h, and by default 1h.
-    /// body exactly {name: text<64> (ann), allow_publish? allow_subscribe?: text (events:board:*)[], expires?: text (15m)}
+    /// `name` is printable text without `:`, `*`, `/` and outer blanks, and not `+` alone; a whole number stands for its digits.
+    /// body exactly {name: text<128> (ann)|count, allow_publish? allow_subscribe?: text (events:board:*)[]|null, expires?: text (15m)}
     /// 200 {token name: text, expires_at: time} - `name` is `user:NAME`; the token expires no later than that of the client
     POST "/v1/tokens" make_token = make, needs MakeTokens, errors BadQuery UnknownType;
 }
@@ -37,11 +39,9 @@ list_routes! {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Wanted {
-    name: String,
-    #[serde(default)]
-    allow_publish: Vec<Permission>,
-    #[serde(default)]
-    allow_subscribe: Vec<Permission>,
+    name: Box<RawValue>,
+    allow_publish: Option<Vec<String>>,
+    allow_subscribe: Option<Vec<String>>,
     expires: Option<String>,
 }
 
@@ -69,10 +69,11 @@ async fn make(
         );
         quantity::duration(&text).ok_or_else(|| Refusal::violation(Violation::InvalidFields, &["expires"], words))
     })?;
+    let name = name_of(&wanted.name)?;
     let request = UserTokenRequest {
-        name: wanted.name,
-        allow_publish: wanted.allow_publish,
-        allow_subscribe: wanted.allow_subscribe,
+        allow_publish: permissions("allow_publish", wanted.allow_publish, &name)?,
+        allow_subscribe: permissions("allow_subscribe", wanted.allow_subscribe, &name)?,
+        name,
         age,
     };
     let made = maker.make_user_token(request, TokenId::new(rand::random()), Timestamp::now());
@@ -82,6 +83,24 @@ async fn make(
     Ok(([(CACHE_CONTROL, "no-store")], answer).into_response())
 }
 
+/// A text, or the digits of a whole number of any size.
+fn name_of(json: &RawValue) -> Result<String, Refusal> {
+    let json = json.get();
+    if json.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') {
+        return Ok(json.to_owned());
+    }
+    serde_json::from_str(json).map_err(|_| {
+        let words = format!("`name` is a text or a whole number, not `{}`", excerpt(json));
+        Refusal::new(Reason::BadField, words)
+    })
+}
+
+fn permissions(field: &str, texts: Option<Vec<String>>, name: &str) -> Result<Vec<Permission>, Refusal> {
+    let parsed = texts.iter().flatten().map(|text| Permission::for_user(text, name));
+    let parsed: Result<_, _> = parsed.collect();
+    parsed.map_err(|err| Refusal::new(Reason::BadField, format!("`{field}` is wrong: {err}")))
+}
+
 fn refusal(err: UserTokenError) -> Refusal {
     let fields: &[&str] = match err {
         UserTokenError::Denied(denied) => return denied.into(),
@@ -89,7 +108,7 @@ fn refusal(err: UserTokenError) -> Refusal {
             return Refusal::new(Reason::Denied, err.to_string());
         }
         UserTokenError::Age => &["expires"],
-        UserTokenError::Claims(ClaimsError::Name { .. }) => &["name"],
+        UserTokenError::Claims(ClaimsError::UserName { .. }) => &["name"],
         _ => &["allow_publish", "allow_subscribe"],
     };
     Refusal::violation(Violation::InvalidFields, fields, err.to_string())

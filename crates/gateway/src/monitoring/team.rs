@@ -24,13 +24,13 @@ list_routes! {
     GET "/v1/blocked" blocked_names = list, errors BadQuery;
 
     /// Block all tokens with a name on every node, and end their connections
-    /// {name} text<69> (ann) - name of the principal, or user:NAME
+    /// {name} text<133> (ann) - name of the principal, or user:NAME
     /// 200 BlockChange - the `missing` nodes learn of it when they are back; the `earlier_nodes` will not obey it
     /// BlockChange = {missing earlier_nodes: text[]}
     PUT "/v1/blocked/{name}" block_name = block, errors BadQuery UnknownType TooManyBlocks;
 
     /// Lift the block of a name
-    /// {name} text<69> (ann) - name of the principal, or user:NAME
+    /// {name} text<133> (ann) - name of the principal, or user:NAME
     /// 200 BlockChange - it is lifted at all nodes but the `missing`
     DELETE "/v1/blocked/{name}" unblock_name = unblock, errors BadQuery UnknownType UnknownBlock;
 }

@@ -116,6 +116,16 @@ async fn a_user_is_blocked_by_its_own_name_or_that_of_its_maker() {
 }
 
 #[tokio::test]
+async fn a_whole_number_is_a_name_and_null_an_empty_list() {
+    let server = server(Policy::closed()).await;
+    let mut backend = server.client_with(&all_rights()).await;
+    for number in ["7", "109377120394857601234567"] {
+        let request = format!(r#"POST /v1/tokens {{"name": {number} ,"allow_publish":null,"allow_subscribe":null}}"#);
+        assert_eq!(backend.call(&request).await.json()["name"], format!("user:{number}"));
+    }
+}
+
+#[tokio::test]
 async fn a_wrong_request_for_a_token_is_refused_with_the_reason() {
     let server = server(Policy::closed()).await;
     let mut backend = server
@@ -123,7 +133,10 @@ async fn a_wrong_request_for_a_token_is_refused_with_the_reason() {
         .await;
     backend
         .expect_errors(
-            r#"POST /v1/tokens {"name":"a b"}                  | 422 invalid_fields name    | cannot be a name
+            r#"POST /v1/tokens {"name":"a:b"}                  | 422 invalid_fields name    | cannot be a name
+            POST /v1/tokens {"name":1.5}                       | 400 bad_field              | a text or a whole number
+            POST /v1/tokens {"name":null}                      | 400 bad_field              | a text or a whole number
+            POST /v1/tokens {"name":"a","allow_publish":["events:b,c"]} | 400 bad_field     | `allow_publish` is wrong
             POST /v1/tokens {"name":"a","expires":"25h"}       | 422 invalid_fields expires | a day
             POST /v1/tokens {"name":"a","expires":"soon"}      | 422 invalid_fields expires | is a duration
             POST /v1/tokens {"name":"a","allow_publish":["*"]} | 422 invalid_fields allow_publish allow_subscribe | not for users

@@ -2,6 +2,7 @@
 
 use bellwether::alerts::team::BlockChange;
 use bellwether_access::{ClaimsError, Principal};
+use bellwether_client::Path;
 use bellwether_message::NodeId;
 use clap::Args;
 
@@ -39,7 +40,7 @@ impl Named {
     }
 
     fn change(&self, method: Method, done: &str) -> Result<BlockChange, Failure> {
-        let answer = self.node.ask(method, &format!("{PATH}/{}", self.name), "")?;
+        let answer = self.node.ask(method, &Path::new(PATH).segment(&self.name), "")?;
         answer.print_as(format_args!("{done} {}", self.name))?;
         answer.parse()
     }
