@@ -216,7 +216,8 @@ impl ActivePolicy {
                 if let Some((rules, _)) = of_maker {
                     rules.add_denials(Instance::Events, &mut grant);
                 }
-                (grant, user::limits(&self.limits))
+                let most = of_maker.map_or(self.limits, |(_, maker)| maker.limits.over(&self.limits));
+                (grant, claims.limits.within(&most).over(&user::limits(&self.limits)))
             }
             Some((_, principal)) => (
                 claims.grant.clone().with(&principal.grant),

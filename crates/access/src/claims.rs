@@ -7,6 +7,7 @@ use std::time::Duration;
 use bellwether_message::{KeyId, Timestamp, string_conversions};
 use serde::{Deserialize, Serialize};
 
+use crate::limits::LimitsOverride;
 use crate::policy::Principal;
 use crate::rules::Grant;
 use crate::user::MAX_USER_NAME_BYTES;
@@ -77,6 +78,9 @@ pub struct Claims {
     /// The token of the maker, if it had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maker_token: Option<TokenId>,
+    /// The limits that the maker has given its user. Nodes of 0.7.0 refuse a token that has some.
+    #[serde(default, skip_serializing_if = "LimitsOverride::is_empty")]
+    pub limits: LimitsOverride,
 }
 
 impl Claims {
@@ -110,6 +114,7 @@ impl Claims {
             grant,
             maker: None,
             maker_token: None,
+            limits: LimitsOverride::default(),
         })
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 /// Limits of a principal, most of them over all its connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -49,19 +51,26 @@ impl Limits {
 }
 
 /// The limits of one principal that differ from the general ones. `None`: no difference.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct LimitsOverride {
     /// See [`Limits::connections`].
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<u32>,
     /// See [`Limits::subscriptions`].
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub subscriptions: Option<u32>,
     /// See [`Limits::messages_per_second`].
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub messages_per_second: Option<u32>,
     /// See [`Limits::bytes_per_second`].
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
     /// See [`Limits::queued_bytes`].
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub queued_bytes: Option<usize>,
     /// See [`Limits::payload_bytes`].
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_bytes: Option<usize>,
 }
 
@@ -76,6 +85,37 @@ impl LimitsOverride {
             queued_bytes: self.queued_bytes.unwrap_or(limits.queued_bytes),
             payload_bytes: self.payload_bytes.unwrap_or(limits.payload_bytes),
         }
+    }
+
+    /// Lowers the limits that are set to those of `most`.
+    pub(crate) fn within(&self, most: &Limits) -> Self {
+        fn lower<T: Ord + Copy>(own: Option<T>, most: Option<T>) -> Option<T> {
+            own.map(|own| own.min(most.unwrap_or(own)))
+        }
+        Self {
+            connections: lower(self.connections, Some(most.connections)),
+            subscriptions: lower(self.subscriptions, Some(most.subscriptions)),
+            messages_per_second: lower(self.messages_per_second, most.messages_per_second),
+            bytes_per_second: lower(self.bytes_per_second, most.bytes_per_second),
+            queued_bytes: lower(self.queued_bytes, Some(most.queued_bytes)),
+            payload_bytes: lower(self.payload_bytes, Some(most.payload_bytes)),
+        }
+    }
+
+    /// Each limit with its key, and with the least value that a configuration may have.
+    pub(crate) fn by_key(&self) -> [(&'static str, Option<u64>, u64); 6] {
+        [
+            ("connections", self.connections.map(u64::from), 1),
+            ("subscriptions", self.subscriptions.map(u64::from), 1),
+            ("messages_per_second", self.messages_per_second.map(u64::from), 1),
+            ("bytes_per_second", self.bytes_per_second, 1),
+            ("queued_bytes", self.queued_bytes.map(|bytes| bytes as u64), 64 << 10),
+            ("payload_bytes", self.payload_bytes.map(|bytes| bytes as u64), 1),
+        ]
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
     }
 }
 

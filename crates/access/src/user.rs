@@ -10,7 +10,7 @@ use bellwether_text::value::{controls_terminal, trim};
 use crate::caller::Caller;
 use crate::claims::{Claims, ClaimsError, TokenId};
 use crate::denied::Denied;
-use crate::limits::Limits;
+use crate::limits::{Limits, LimitsOverride};
 use crate::permission::Permission;
 use crate::rules::{Grant, Rules};
 use crate::token::TokenError;
@@ -33,7 +33,7 @@ pub(crate) fn check_user_name(name: &str) -> Result<(), ClaimsError> {
     }
 }
 
-/// The limits of each user. The general limits apply where they are lower.
+/// The limits of a user whose token names no others. The general limits apply where they are lower.
 pub(crate) fn limits(general: &Limits) -> Limits {
     Limits {
         connections: general.connections.min(16),
@@ -77,7 +77,22 @@ impl Caller {
         id: TokenId,
         now: Timestamp,
     ) -> Result<(String, Claims), UserTokenError> {
+        self.make_user_token_with_limits(request, LimitsOverride::default(), id, now)
+    }
+
+    /// Makes a [token for a user](Self::make_user_token) with other limits than the usual, up to those of the caller.
+    ///
+    /// # Errors
+    /// [`UserTokenError`]
+    pub fn make_user_token_with_limits(
+        &self,
+        request: UserTokenRequest,
+        limits: LimitsOverride,
+        id: TokenId,
+        now: Timestamp,
+    ) -> Result<(String, Claims), UserTokenError> {
         self.may_make_tokens()?;
+        self.check_limits(&limits)?;
         if !(Duration::from_secs(1)..=MAX_USER_TOKEN_AGE).contains(&request.age) {
             return Err(UserTokenError::Age);
         }
@@ -95,6 +110,7 @@ impl Caller {
         let mut claims = Claims::new(id, "user", grant, now, request.age)?;
         self.restrict(&mut claims.grant)?;
         claims.name = format!("{USER_PREFIX}{}", request.name);
+        claims.limits = limits;
         claims.maker = Some(self.name().to_owned());
         let own = self.token();
         if let Some(own) = own {
@@ -106,6 +122,17 @@ impl Caller {
         // With the key of its maker, it also ends when that key is removed.
         let token = keys.sign_with(claims.clone(), own.map(|own| own.key))?;
         Ok((token, claims))
+    }
+
+    fn check_limits(&self, wanted: &LimitsOverride) -> Result<(), UserTokenError> {
+        for ((key, wanted, least), (_, own, _)) in wanted.by_key().into_iter().zip(self.limits().whole().by_key()) {
+            match (wanted, own) {
+                (Some(wanted), _) if wanted < least => return Err(UserTokenError::LimitTooLow { key, least }),
+                (Some(wanted), Some(own)) if wanted > own => return Err(UserTokenError::LimitBeyondMaker { key, own }),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the caller has the permissions of a grant, and adds the caller's denials to it.
@@ -150,6 +177,22 @@ pub enum UserTokenError {
         maker: String,
         /// The first permission that it lacks.
         permission: Permission,
+    },
+    /// A limit is too low to be of use.
+    #[error("`limits.{key}` must be at least {least}")]
+    LimitTooLow {
+        /// Name of the limit.
+        key: &'static str,
+        /// Its lowest value.
+        least: u64,
+    },
+    /// A limit is above that of the caller.
+    #[error("`limits.{key}` can be at most {own}, which is the limit of the client that asks for the token")]
+    LimitBeyondMaker {
+        /// Name of the limit.
+        key: &'static str,
+        /// The limit of the caller.
+        own: u64,
     },
     /// The name is invalid, or there are too many permissions.
     #[error(transparent)]

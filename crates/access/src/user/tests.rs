@@ -236,6 +236,40 @@ fn a_user_has_small_limits_of_its_own_and_no_reserve() {
 }
 
 #[test]
+fn a_maker_gives_other_limits_up_to_its_own_as_they_are_now() {
+    let rate = |messages| LimitsOverride {
+        messages_per_second: Some(messages),
+        ..LimitsOverride::default()
+    };
+    let policy =
+        |most| Policy::closed().with_principal(Principal::new("shop", Grant::default()).with_limits(rate(most)));
+    let (access, shop) = backend(policy(60));
+    let make = |limits| {
+        let request = UserTokenRequest {
+            name: "ann".to_owned(),
+            allow_publish: Vec::new(),
+            allow_subscribe: Vec::new(),
+            age: HOUR,
+        };
+        shop.make_user_token_with_limits(request, limits, TokenId::new([2; 8]), at(0))
+    };
+    let key = "messages_per_second";
+    assert_eq!(make(rate(61)), Err(UserTokenError::LimitBeyondMaker { key, own: 60 }));
+    assert_eq!(make(rate(0)), Err(UserTokenError::LimitTooLow { key, least: 1 }));
+    // Nodes of 0.7.0 refuse a claim that they do not know.
+    let usual = serde_json::to_value(make(LimitsOverride::default()).unwrap().1).unwrap();
+    assert_eq!(usual.get("limits"), None);
+
+    let (token, _) = make(rate(60)).unwrap();
+    let ann = access.authenticate(Credentials::Token(&token), at(0)).unwrap();
+    let session = ann.open_session().unwrap();
+    let burst = |now| (0..99).filter(|_| session.spend(1, now).is_ok()).count();
+    assert_eq!((burst(HOUR), session.limits().connections), (60, 16));
+    access.set_policy(policy(30));
+    assert_eq!(burst(2 * HOUR), 30);
+}
+
+#[test]
 fn tokens_of_users_are_in_no_list_and_expire_without_a_report() {
     let (access, shop) = backend(Policy::closed());
     let ann = ann(&access, &shop);

@@ -9,7 +9,7 @@ use axum::http::header::CACHE_CONTROL;
 use axum::response::{IntoResponse, Response};
 use bellwether::Timestamp;
 use bellwether::catalogue::Reason as Violation;
-use bellwether_access::{ClaimsError, Permission, TokenId, UserTokenError, UserTokenRequest};
+use bellwether_access::{ClaimsError, LimitsOverride, Permission, TokenId, UserTokenError, UserTokenRequest};
 use bellwether_delivery::{Reason, Refusal, Transport};
 use bellwether_text::{excerpt, quantity};
 use serde::Deserialize;
@@ -31,7 +31,9 @@ list_routes! {
     /// Make a token for a user of an application
     /// It can only publish and subscribe on `events`, where the client may. `expires` is at most 24h, and by default 1h.
     /// `name` is printable text without `:`, `*`, `/` and outer blanks, and not `+` alone; a whole number stands for its digits.
-    /// body exactly {name: text<128> (ann)|count, allow_publish? allow_subscribe?: text (events:board:*)[]|null, expires?: text (15m)}
+    /// `limits` replace the usual limits of a user, up to those of the client.
+    /// body exactly {name: text<128> (ann)|count, allow_publish? allow_subscribe?: text (events:board:*)[]|null, expires?: text (15m),
+    ///   limits?: exactly {connections? subscriptions? messages_per_second? bytes_per_second? queued_bytes? payload_bytes?: count}}
     /// 200 {token name: text, expires_at: time} - `name` is `user:NAME`; the token expires no later than that of the client
     POST "/v1/tokens" make_token = make, needs MakeTokens, errors BadQuery UnknownType;
 }
@@ -43,6 +45,7 @@ struct Wanted {
     allow_publish: Option<Vec<String>>,
     allow_subscribe: Option<Vec<String>>,
     expires: Option<String>,
+    limits: Option<LimitsOverride>,
 }
 
 async fn make(
@@ -76,7 +79,8 @@ async fn make(
         name,
         age,
     };
-    let made = maker.make_user_token(request, TokenId::new(rand::random()), Timestamp::now());
+    let (limits, id) = (wanted.limits.unwrap_or_default(), TokenId::new(rand::random()));
+    let made = maker.make_user_token_with_limits(request, limits, id, Timestamp::now());
     let (token, claims) = made.map_err(refusal)?;
     let expires_at = Timestamp::from_millis(0).after(Duration::from_secs(claims.expires_at));
     let answer = json(&json!({"token": token, "name": claims.name, "expires_at": expires_at}));
@@ -104,10 +108,11 @@ fn permissions(field: &str, texts: Option<Vec<String>>, name: &str) -> Result<Ve
 fn refusal(err: UserTokenError) -> Refusal {
     let fields: &[&str] = match err {
         UserTokenError::Denied(denied) => return denied.into(),
-        UserTokenError::BeyondMaker { .. } | UserTokenError::NoSecret => {
+        UserTokenError::BeyondMaker { .. } | UserTokenError::LimitBeyondMaker { .. } | UserTokenError::NoSecret => {
             return Refusal::new(Reason::Denied, err.to_string());
         }
         UserTokenError::Age => &["expires"],
+        UserTokenError::LimitTooLow { .. } => &["limits"],
         UserTokenError::Claims(ClaimsError::UserName { .. }) => &["name"],
         _ => &["allow_publish", "allow_subscribe"],
     };

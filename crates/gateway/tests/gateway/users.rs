@@ -126,6 +126,19 @@ async fn a_whole_number_is_a_name_and_null_an_empty_list() {
 }
 
 #[tokio::test]
+async fn a_user_has_the_limits_that_the_backend_has_asked_for() {
+    let server = server(Policy::closed()).await;
+    let mut backend = server.client_with(&all_rights()).await;
+    for (limits, status) in [(json!(null), 200), (json!({"payload_bytes": 9}), 413)] {
+        let wanted = json!({"name": "ann", "allow_publish": ["events:t"], "limits": limits});
+        let made = backend.call(&format!("POST /v1/tokens {wanted}")).await.json();
+        let mut ann = server.client().await.with_token(made["token"].as_str().unwrap());
+        let answer = ann.post("/v1/publish/events/t", "text/plain", "x".repeat(10)).await;
+        assert_eq!(answer.status, status);
+    }
+}
+
+#[tokio::test]
 async fn a_wrong_request_for_a_token_is_refused_with_the_reason() {
     let server = server(Policy::closed()).await;
     let mut backend = server
@@ -137,6 +150,9 @@ async fn a_wrong_request_for_a_token_is_refused_with_the_reason() {
             POST /v1/tokens {"name":1.5}                       | 400 bad_field              | a text or a whole number
             POST /v1/tokens {"name":null}                      | 400 bad_field              | a text or a whole number
             POST /v1/tokens {"name":"a","allow_publish":["events:b,c"]} | 400 bad_field     | `allow_publish` is wrong
+            POST /v1/tokens {"name":"a","limits":{"messages":60}} | 400 bad_field           | messages_per_second
+            POST /v1/tokens {"name":"a","limits":{"queued_bytes":9}} | 422 invalid_fields limits | at least 65536
+            POST /v1/tokens {"name":"a","limits":{"subscriptions":65537}} | 403 denied      | at most 65536
             POST /v1/tokens {"name":"a","expires":"25h"}       | 422 invalid_fields expires | a day
             POST /v1/tokens {"name":"a","expires":"soon"}      | 422 invalid_fields expires | is a duration
             POST /v1/tokens {"name":"a","allow_publish":["*"]} | 422 invalid_fields allow_publish allow_subscribe | not for users
