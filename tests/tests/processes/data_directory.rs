@@ -133,3 +133,47 @@ async fn a_throwaway_node_ignores_its_environment_ends_with_its_parent_and_leave
     assert_eq!(under_load("its end", lines.next_line()).await.unwrap(), None);
     patiently("its data is gone", async || folder.read_dir().unwrap().count() == 0).await;
 }
+
+#[tokio::test]
+async fn a_throwaway_node_makes_tokens_and_does_not_wait_for_clients_to_switch() {
+    use bellwether_tests::Client;
+    use bellwether_tests::deadline::under_load;
+    use bellwether_tests::program::{signal, spawn};
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+    let lab = Lab::default();
+    let config = lab.write("test.toml", "log = 'info'");
+    let mut node = spawn(bellwether().args(["start", "--throwaway", "--config"]).arg(config));
+    let mut lines = BufReader::new(node.stdout.take().unwrap()).lines();
+    let line = under_load("its addresses", lines.next_line()).await.unwrap().unwrap();
+    let addresses: Value = serde_json::from_str(&line).unwrap();
+    let address = |of: &str| {
+        addresses[of]
+            .as_str()
+            .unwrap()
+            .rsplit('/')
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    let wanted = r#"POST /v1/tokens {"name":"ann","allow_publish":["events:own"]}"#;
+    let made = Client::connect(address("http")).await.call(wanted).await.json();
+    let mut ann = Client::connect(address("http"))
+        .await
+        .with_token(made["token"].as_str().unwrap());
+    for (topic, status) in [("own", 200), ("other", 403)] {
+        assert_eq!(
+            ann.call(&format!("POST /v1/publish/events/{topic} x")).await.status,
+            status
+        );
+    }
+
+    let mut nats = BufReader::new(tokio::net::TcpStream::connect(address("nats")).await.unwrap());
+    under_load("its greeting", nats.read_line(&mut String::new()))
+        .await
+        .unwrap();
+    nats.write_all(b"CONNECT {\"protocol\":1}\r\n").await.unwrap();
+    signal(&node, rustix::process::Signal::TERM);
+    Finished::from_child(node).await.expect(0, &["leaving at once"]);
+}

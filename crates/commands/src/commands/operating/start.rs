@@ -108,7 +108,7 @@ impl Start {
         raise_file_limit();
         // Bind the listeners first, so that a node that cannot serve clients never appears in the mesh.
         let systemd = (!self.throwaway).then(Systemd::from_environment);
-        let bound = Bound::new(&config, systemd.unwrap_or_default())?;
+        let bound = Bound::new(&self.settings, &config, systemd.unwrap_or_default())?;
         let traces = Traces::start(&config);
         let outcome = runtime::block_on(async {
             let signals = signals.map_or_else(StopSignals::new, Ok)?;
@@ -129,9 +129,13 @@ struct Bound {
 }
 
 impl Bound {
-    fn new(config: &Config, systemd: Systemd) -> Result<Self, Failure> {
+    fn new(settings: &Settings, config: &Config, systemd: Systemd) -> Result<Self, Failure> {
         let (control, requests, stage) = Control::new();
-        let (listeners, live_settings) = Listeners::bind(config, control).context("cannot serve clients")?;
+        let keys = match token_keys(config)? {
+            None if settings.throwaway.is_some() => Some(files::random_token_keys(config)?),
+            keys => keys,
+        };
+        let (listeners, live_settings) = Listeners::bind(config, keys, control).context("cannot serve clients")?;
         Ok(Self {
             listeners,
             live_settings,
@@ -171,7 +175,7 @@ async fn run_node(
             "peers know a newer epoch of this node, so its clock was ahead at an earlier start; starting again above it"
         );
         config = refused.config;
-        bound = Bound::new(&config, systemd.clone())?;
+        bound = Bound::new(&settings, &config, systemd.clone())?;
         started = start_above(&config, refused.newer, &refused.node).await;
     }
 }
@@ -260,8 +264,14 @@ async fn run_epoch(
         certificate: CertificateWatch::new(),
         systemd: systemd.clone(),
     };
+    // The clients of a throw-away node have no other node to switch to.
+    let at_signal = if settings.throwaway.is_some() {
+        Stop::Leave
+    } else {
+        Stop::Drain
+    };
     let stop_reason = tokio::select! {
-        signal = signals.next() => StopReason::Requested(signal, Stop::Drain),
+        signal = signals.next() => StopReason::Requested(signal, at_signal),
         mode = process_requests(&mut requests, hangups, &mut reloader) => StopReason::Requested(CLIENT, mode),
         () = node.stop_requested() => StopReason::Requested(CLIENT, Stop::Drain),
         () = serve_parent(&node, addresses), if settings.throwaway.is_some() => StopReason::Requested(PARENT, Stop::Leave),

@@ -9,8 +9,9 @@ use anyhow::Context;
 use bellwether::Config;
 use bellwether::config::{EndpointSettings, TlsFiles};
 use bellwether_access::{Revoked, TokenKeys};
-use bellwether_message::KeyRing;
+use bellwether_message::{KeyRing, MIN_SECRET_BYTES};
 use bellwether_transport::{CertifiedKey, TlsClient};
+use rand::distr::{Alphanumeric, SampleString};
 use rustls::ServerConfig;
 
 use super::revoked_file::RevokedFile;
@@ -101,6 +102,15 @@ impl ListenerTls {
             certified,
         })
     }
+}
+
+/// Keys for tokens that no other node accepts. A random cluster secret would also open a port for a mesh.
+pub(super) fn random_token_keys(config: &Config) -> anyhow::Result<TokenKeys> {
+    let secret = Alphanumeric.sample_string(&mut rand::rng(), 2 * MIN_SECRET_BYTES);
+    Ok(TokenKeys::new(
+        &config.cluster,
+        &KeyRing::new(&config.cluster, [secret])?,
+    ))
 }
 
 /// The keys that sign and verify tokens; none without a cluster secret.

@@ -6,7 +6,7 @@ use std::thread::available_parallelism;
 
 use bellwether::config::NatsAdvertise;
 use bellwether::{Config, Node};
-use bellwether_access::Access;
+use bellwether_access::{Access, TokenKeys};
 use bellwether_gateway::{Control, Gateway};
 use bellwether_nats::{Nats, NatsSettings};
 use bellwether_outside::Endpoints;
@@ -14,7 +14,7 @@ use rustls::ServerConfig;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::files::{Files, token_keys};
+use super::files::Files;
 use super::live_settings::LiveSettings;
 use super::revoked_file::RevokedFile;
 use super::{refusals, team};
@@ -38,8 +38,12 @@ pub(super) struct Listeners {
 
 impl Listeners {
     /// Binds the listeners. Also returns the settings that can be changed later.
-    pub(super) fn bind(config: &Config, control: Control) -> anyhow::Result<(Self, LiveSettings)> {
-        let access = Access::new(config.policy(), token_keys(config)?);
+    pub(super) fn bind(
+        config: &Config,
+        keys: Option<TokenKeys>,
+        control: Control,
+    ) -> anyhow::Result<(Self, LiveSettings)> {
+        let access = Access::new(config.policy(), keys);
         let files = Files::read(config)?;
         let (file, revoked) = files.revoked.unzip();
         access.set_revoked(revoked.flatten().unwrap_or_default());
