@@ -28,6 +28,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) use self::moving_stream::MovingStream;
 use self::placement::{Load, Place, Usage};
 use self::wake_queue::WakeQueue;
+use crate::turn::IS_USED_UP;
 
 thread_local! {
     /// Set on the thread of the listeners.
@@ -160,10 +161,15 @@ impl Client {
         let waker = poll_fn(|context| Poll::Ready(queue.waker(context.waker().clone()))).await;
         let moves = poll_fn(|_| {
             let began = Instant::now();
+            IS_USED_UP.set(false);
             if self.serving.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                 return Poll::Ready(false);
             }
-            let place = match self.usage.on_poll(began..Instant::now(), &mut self.threads.load.lock()) {
+            let poll = began..Instant::now();
+            let place = match self
+                .usage
+                .on_poll(poll, IS_USED_UP.get(), &mut self.threads.load.lock())
+            {
                 Place::Further if self.threads.count == 1 => Place::First,
                 place => place,
             };
@@ -184,6 +190,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
+    use crate::turn::Turn;
 
     fn runtime() -> Runtime {
         Builder::new_current_thread().enable_all().build().unwrap()
@@ -202,13 +209,29 @@ mod tests {
         thread::current().name() == Some("clients")
     }
 
-    /// Takes long turns until it has moved, or has had a hundred.
-    #[expect(clippy::disallowed_methods, reason = "stands for work that keeps its thread")]
+    /// Uses up its turns until it has moved, or has had a hundred.
     async fn flood() {
+        let mut turn = Turn::new(1);
         for _ in (0..100).take_while(|_| !is_on_further_thread()) {
-            thread::sleep(Duration::from_millis(1));
-            tokio::task::yield_now().await;
+            turn.count(0);
+            poll_fn(|context| turn.poll_next(context)).await;
         }
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "stands for a host that interrupts the thread")]
+    fn a_client_whose_polls_are_interrupted_stays() {
+        let serving = async {
+            let mut turn = Turn::new(10);
+            for _ in 0..100 {
+                thread::sleep(Duration::from_millis(1));
+                turn.count(0);
+                poll_fn(|context| turn.poll_next(context)).await;
+                tokio::task::yield_now().await;
+                assert!(!is_on_further_thread());
+            }
+        };
+        serve(2, client(serving));
     }
 
     #[test]

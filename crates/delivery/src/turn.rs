@@ -1,10 +1,16 @@
 //! Turns of the clients that share a thread.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
 /// A message counts as one more for each of these bytes.
 const BYTES_PER_COUNT: usize = 8 * 1024;
+
+thread_local! {
+    /// Whether the client that is being polled on this thread has used up a turn.
+    pub(crate) static IS_USED_UP: Cell<bool> = const { Cell::new(false) };
+}
 
 /// How much a client may still do before the others have their turn. Each task that serves a client has one.
 #[derive(Debug)]
@@ -46,6 +52,7 @@ impl Turn {
             return Poll::Ready(());
         }
         self.used = 0;
+        IS_USED_UP.set(true);
         bellwether_heap::keep_freed_memory();
         // Unlike a plain wake-up, this lets the runtime notice input of other clients first.
         let _ = pin!(tokio::task::yield_now()).poll(context);

@@ -1,15 +1,16 @@
-//! Decides on which thread a client is served, by the time that its polls take.
+//! Decides on which thread a client is served, by the work of its polls and the time that they take.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A poll of this length delays the other clients of its thread noticeably. One HTTP request can take half of it, and
-/// its client must not be put beside a flood for that.
+/// A client floods if it uses up this many [turns](crate::Turn) in one [`WINDOW`], and in a quarter of its polls. Time says nothing about
+/// that: on a busy host, any poll is long.
+const FLOOD_TURNS: u32 = 8;
+/// A poll of this length would delay the thread of the node noticeably.
 const LONG_POLL: Duration = Duration::from_micros(200);
-/// A client floods if it has this many long polls in one [`WINDOW`], and they are a quarter of its polls. Any poll can
-/// be long because the thread was interrupted.
+/// A client leaves that thread at once after this many.
 const LONG_POLLS: u32 = 8;
 /// The time over which polls are counted.
 const WINDOW: Duration = Duration::from_millis(250);
@@ -41,6 +42,7 @@ pub(super) struct Usage {
     since: Instant,
     polls: u32,
     long_polls: u32,
+    used_turns: u32,
     floods: bool,
     talks: bool,
     may_join_node: bool,
@@ -54,6 +56,7 @@ impl Usage {
             since: now,
             polls: 0,
             long_polls: 0,
+            used_turns: 0,
             floods: false,
             talks: false,
             may_join_node,
@@ -62,16 +65,17 @@ impl Usage {
     }
 
     /// Counts a poll, and returns the place for the next one.
-    pub(super) fn on_poll(&mut self, poll: Range<Instant>, load: &mut Load) -> Place {
+    pub(super) fn on_poll(&mut self, poll: Range<Instant>, has_used_turn: bool, load: &mut Load) -> Place {
         let took = poll.end - poll.start;
         if poll.start - self.since >= WINDOW {
             // After a whole window without a poll, the counts say nothing about the present.
             let is_recent = poll.start - self.since < 2 * WINDOW;
             (self.floods, self.talks) = (is_recent && self.has_flooded(), is_recent && self.has_talked());
-            (self.since, self.polls, self.long_polls) = (poll.start, 0, 0);
+            (self.since, self.polls, self.long_polls, self.used_turns) = (poll.start, 0, 0, 0);
         }
         self.polls += 1;
         self.long_polls += u32::from(took >= LONG_POLL);
+        self.used_turns += u32::from(has_used_turn);
         self.floods |= self.has_flooded();
         if self.floods {
             load.flooded_at = Some(poll.end);
@@ -96,7 +100,7 @@ impl Usage {
     }
 
     fn has_flooded(&self) -> bool {
-        self.long_polls >= LONG_POLLS && self.long_polls >= self.polls / 4
+        self.used_turns >= FLOOD_TURNS && self.used_turns >= self.polls / 4
     }
 }
 
@@ -143,6 +147,7 @@ mod tests {
         now: Instant,
         usage: Usage,
         load: Load,
+        uses_turns: bool,
     }
 
     impl Bench {
@@ -152,6 +157,7 @@ mod tests {
                 now,
                 usage: Usage::new(now, is_spread, false),
                 load: Load::new(now),
+                uses_turns: false,
             }
         }
 
@@ -161,15 +167,16 @@ mod tests {
             for _ in 0..polls {
                 self.now += Duration::from_micros(every);
                 let poll = self.now - Duration::from_micros(took)..self.now;
-                place = self.usage.on_poll(poll, &mut self.load);
+                place = self.usage.on_poll(poll, self.uses_turns, &mut self.load);
             }
             place
         }
     }
 
     #[test]
-    fn a_client_is_apart_from_its_eighth_long_poll_until_it_is_quiet() {
+    fn a_client_is_apart_from_its_eighth_whole_turn_until_it_is_quiet() {
         let mut bench = Bench::new(false);
+        bench.uses_turns = true;
         assert_eq!(bench.poll(7, 500, 500), Place::First);
         for _ in 0..2_000 {
             assert_eq!(bench.poll(1, 500, 500), Place::Further);
@@ -178,13 +185,16 @@ mod tests {
     }
 
     #[test]
-    fn interrupted_polls_and_rare_long_ones_move_no_client() {
+    fn long_polls_and_rare_whole_turns_are_no_flood() {
+        assert_eq!(Bench::new(false).poll(10_000, 1_000, 1_000), Place::First);
         let mut bench = Bench::new(true);
         for _ in 0..1_000 {
+            bench.uses_turns = false;
             bench.poll(20, 10, 100);
+            bench.uses_turns = true;
             assert_eq!(bench.poll(1, 1_000, 1_000), Place::First);
         }
-        assert_eq!(Bench::new(true).poll(100, 5_000, 100_000), Place::First);
+        assert_eq!(bench.poll(100, 5_000, 100_000), Place::First);
     }
 
     fn talking() -> Bench {
@@ -203,6 +213,7 @@ mod tests {
         let mut bench = talking();
         assert_eq!(bench.poll(7, 1_000, 1_000), Place::Node);
         assert_eq!(bench.poll(1, 1_000, 1_000), Place::First);
+        bench.uses_turns = true;
         assert_eq!(bench.poll(100, 1_000, 1_000), Place::Further);
         assert_eq!(Bench::new(false).poll(1_000, 10, 1_000), Place::First);
     }
@@ -223,8 +234,8 @@ mod tests {
         let mut bench = Bench::new(true);
         assert_eq!(bench.poll(10_000, 90, 100), Place::Further);
         let mut flooding = Usage::new(bench.now, false, false);
-        for _ in 0..LONG_POLLS {
-            flooding.on_poll(bench.now..bench.now + LONG_POLL, &mut bench.load);
+        for _ in 0..FLOOD_TURNS {
+            flooding.on_poll(bench.now..bench.now + LONG_POLL, true, &mut bench.load);
         }
         assert_eq!(bench.poll(1, 90, 100), Place::First);
         assert_eq!(bench.poll(10_000, 90, 100), Place::Further);
