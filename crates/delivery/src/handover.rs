@@ -28,7 +28,7 @@ const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The task of a connection after HTTP.
 pub type UpgradedSession = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Passes a session from a request handler to the connection's task. An extension of each request.
+/// Passes a session from a request handler to the connection's task.
 #[derive(Clone)]
 pub struct Handover {
     session: Arc<Mutex<Option<UpgradedSession>>>,

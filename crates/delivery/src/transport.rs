@@ -6,7 +6,7 @@ use bellwether_access::{Access, AuthenticateError, Caller, Claims, Credentials};
 use crate::refusal::Refusal;
 
 /// How a client is connected. Together with the token that it sends, this decides as which principal it is
-/// authenticated. An extension of each request.
+/// authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     /// TCP without TLS.

@@ -1,4 +1,4 @@
-//! The gateway and its listeners. [`crate::http::connection`] serves the clients, and [`crate::api`] answers their requests.
+//! The gateway and its listeners. [`crate::http::connection`] serves the clients, and [`crate::http::exchange`] answers their requests.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -12,17 +12,18 @@ use bellwether_access::Access;
 use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, announce_changes};
 use bellwether_mesh::BoxFuture;
 use bellwether_outside::Endpoints;
-use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::Api;
+use crate::api::GatewayState;
+use crate::http::body::Budget;
 use crate::http::connection;
-use crate::http::guard::{OtherOrigins, OwnHosts};
+use crate::http::guard::{Guard, OtherOrigins, OwnHosts};
 use crate::http::listener::{AcceptedConnection, BoundListener, Listener, TeamListener, Tls};
 use crate::http::request_timer::IdleConnections;
 use crate::http::socket_file::{SocketError, SocketFile};
+use crate::messaging::phoenix::PollSessions;
 use crate::monitoring::circuit_breaker;
 use crate::operating::control::Control;
 use crate::operating::mesh_view::KeptSnapshots;
@@ -217,20 +218,28 @@ impl Gateway {
             let team_host = self.team.as_ref().map(|team| team.host.clone());
             let team = self.team.map(TeamListener::listen).transpose().map_err(ServeError)?;
             access.block_where(node.alerts().team().block_check());
-            let api = Api {
+            let api = Arc::new(GatewayState {
                 node: node.clone(),
                 access: access.clone(),
                 control: self.control,
                 endpoints: self.endpoints,
                 kept_snapshots: KeptSnapshots::default(),
                 dropped_log_lines: self.dropped_log_lines,
-            };
-            circuit_breaker::answer_nodes(&api.node);
-            let router = TowerToHyperService::new(api.router(self.hosts, team_host, self.origins, is_on_loopback));
+                guard: Guard {
+                    hosts: self.hosts,
+                    team_host,
+                    origins: self.origins,
+                    is_on_loopback,
+                },
+                bodies: Budget::default(),
+                poll_sessions: PollSessions::default(),
+            });
+            circuit_breaker::answer_nodes(&node);
+            api.poll_sessions.answer_nodes(&node);
             let serve_all = |protocol, listeners: Vec<Listener>, max_idle| {
-                let (router, stop, idle) = (router.clone(), &stop, Arc::new(IdleConnections::new(max_idle)));
+                let (api, stop, idle) = (api.clone(), &stop, Arc::new(IdleConnections::new(max_idle)));
                 let serve = move |client: AcceptedConnection, is_extra: bool| {
-                    connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())
+                    connection::serve(client, api.clone(), idle.clone(), is_extra, stop.clone())
                 };
                 let connections = Connections::new(protocol, node.clone(), access.clone(), max_idle);
                 connections.serve(listeners, Listener::poll_accept, serve, stop, STOP_WAIT)

@@ -7,6 +7,7 @@ pub(crate) mod connection;
 pub(crate) mod cors;
 pub(crate) mod credentials;
 pub(crate) mod endless;
+pub(crate) mod exchange;
 pub(crate) mod forwarded;
 pub(crate) mod guard;
 pub(crate) mod lingering;

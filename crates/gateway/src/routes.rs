@@ -1,4 +1,4 @@
-//! The paths of the gateway. The router, the OpenAPI document (`/openapi.json`) and the text at `/` are built from the
+//! The paths of the gateway. The [table](table), the OpenAPI document (`/openapi.json`) and the text at `/` are built from the
 //! [routes](route) that the modules with handlers list, so no path can be served without being documented, or the
 //! reverse.
 //!
@@ -7,11 +7,11 @@
 mod class;
 mod route;
 mod schema;
+mod table;
 mod typed_paths;
 
 use std::sync::LazyLock;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -22,8 +22,9 @@ use bellwether_delivery::MAX_CAPACITY;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::class::Class;
+pub(crate) use self::class::{Authentication, Class};
 pub(crate) use self::route::{Need, Route, erased, list_routes};
+pub(crate) use self::table::{Found, find, match_path};
 use crate::api::Api;
 use crate::durable::{backup, buckets, dead_letters, groups, job_answer, processes, streams, work};
 use crate::http::request::accepts;
@@ -48,12 +49,7 @@ GET  /socket/websocket?vsn=2.0.0                      Phoenix channels: connect 
 GET  /dashboard                                       The dashboard, for browsers
 ";
 
-/// All routes, without the middleware.
-pub(crate) fn router() -> Router<Api> {
-    let routes = all().into_iter();
-    routes.fold(Router::new(), |router, route| router.route(route.path, route.router))
-}
-
+/// The routes that are documented.
 fn all() -> Vec<Route> {
     let of_modules = [
         publish::routes(),

@@ -17,7 +17,7 @@ use crate::durable::groups::GROUP;
 use crate::durable::streams::{STREAM, STREAM_NAME, parse_name, written};
 use crate::http::body::{read_json, read_within};
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::{json, large_json};
 use crate::messaging::event_types::EVENT_TYPE;
 use crate::routes::list_routes;
@@ -95,7 +95,7 @@ struct SaveQuery {
 
 async fn save(Call { api, client, query }: Call<SaveQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let name = parse_name(&path_parameters(path)?)?;
+    let name = parse_name(&path_parameter(path)?)?;
     may_read(&client, &api.node.streams().find(&name).await?.settings)?;
     may_receive_events_of(&api.node, client.caller(), &name)?;
     let part = api.node.save_part(&name, query.after).await?;
@@ -185,7 +185,7 @@ async fn restore(
     path: InPath,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let name = parse_name(&path_parameters(path)?)?;
+    let name = parse_name(&path_parameter(path)?)?;
     if query.copies.is_some_and(|copies| copies > MAX_COPIES) {
         let words = format!("`copies` must be from 0 to {MAX_COPIES}");
         return Err(Refusal::new(Reason::BadQuery, words));

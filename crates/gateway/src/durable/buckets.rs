@@ -26,7 +26,7 @@ use crate::durable::streams::add_remainders;
 use crate::durable::streams::{HomeQuery, changes_of, parse_limits, returns_default_copies};
 use crate::http::body::{parse_optional, read_within};
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::{json, json_of_set, push_list};
 use crate::messaging::idempotency::request_key;
 use crate::messaging::message_line::MessageFields;
@@ -206,7 +206,7 @@ pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Ref
 
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
-    let Found { bucket, info } = find(&api, &path_parameters(path)?).await?;
+    let Found { bucket, info } = find(&api, &path_parameter(path)?).await?;
     let figures = api.node.streams().figures(&info.name).await;
     Ok(json(&view(&api.node.streams(), &bucket, &info, figures)))
 }
@@ -216,7 +216,7 @@ pub(crate) async fn put(
     path: InPath,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let bucket = Bucket::new(&path_parameters(path)?).map_err(|err| bad_name(&err))?;
+    let bucket = Bucket::new(&path_parameter(path)?).map_err(|err| bad_name(&err))?;
     let fields: Map<String, Value> = parse_optional(&read_within(body, SETTINGS_BYTES).await?)?;
     let (is_left_out, mut keeps) = (|field| fields.get(field).is_none_or(Value::is_null), Keeps::default());
     (keeps.copies, keeps.max_messages_per_topic) = (is_left_out("copies"), is_left_out("history"));
@@ -293,7 +293,7 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let Found { bucket, info } = find(&api, &path_parameters(path)?).await?;
+    let Found { bucket, info } = find(&api, &path_parameter(path)?).await?;
     let is_removed = api.node.streams().delete(bucket.stream()).await?;
     tracing::info!(
         bucket = bucket.name(),
@@ -325,7 +325,7 @@ pub(crate) async fn values(Call { api, client, query }: Call<ValuesQuery>, path:
         let words = format!("`max` must be a number of values, 1 to {MAX_PAGE}");
         return Err(Refusal::new(Reason::BadQuery, words));
     }
-    let Found { bucket, info } = find(&api, &path_parameters(path)?).await?;
+    let Found { bucket, info } = find(&api, &path_parameter(path)?).await?;
     let pattern = bucket.pattern(query.key.as_deref().unwrap_or("*"));
     let pattern = pattern.map_err(|err| bad_name(&err))?;
     may_receive_all(client.caller(), Bucket::INSTANCE, std::slice::from_ref(&pattern))?;
@@ -367,10 +367,10 @@ pub(crate) struct GetQuery {
 
 pub(crate) async fn get(
     Call { api, client, query }: Call<GetQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let (name, key) = path_parameters(path)?;
+    let [name, key] = path.all()?;
     let found = find(&api, &name).await?;
     let topic = found.bucket.topic(&key).map_err(|err| bad_name(&err))?;
     may_receive_all(client.caller(), Bucket::INSTANCE, &[Pattern::from(topic.clone())])?;
@@ -457,10 +457,10 @@ impl Change {
         api: &Api,
         client: &Client,
         query: ChangeQuery,
-        path: InPath<(String, String)>,
+        path: InPath<2>,
         headers: &HeaderMap,
     ) -> Result<Self, Refusal> {
-        let (name, key) = path_parameters(path)?;
+        let [name, key] = path.all()?;
         let condition = condition_of(headers)?;
         let max_age = query.max_age.map(|age| {
             let words = "`max_age` must be a number with a unit, such as 10s or 2m";
@@ -520,7 +520,7 @@ impl Change {
 
 pub(crate) async fn set(
     Call { api, client, query }: Call<ChangeQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -537,7 +537,7 @@ pub(crate) async fn set(
 
 pub(crate) async fn unset(
     Call { api, client, query }: Call<RemoveQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let purges = query_flag("purge", query.purge.as_deref())?;

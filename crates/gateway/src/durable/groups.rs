@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use crate::durable::streams;
 use crate::durable::work::parse_wait;
 use crate::http::body::read_json;
-use crate::http::request::{Call, InPath, path_parameters};
+use crate::http::request::{Call, InPath, path_parameter};
 use crate::http::response::{json, json_of_set};
 use crate::routes::list_routes;
 
@@ -154,7 +154,7 @@ pub(crate) fn unknown(name: &GroupName) -> Refusal {
 
 /// The name of a group in a path.
 pub(crate) fn parse_name(path: InPath) -> Result<GroupName, Refusal> {
-    let name = path_parameters(path)?;
+    let name = path_parameter(path)?;
     GroupName::new(&name).map_err(|err| Refusal::new(Reason::BadField, err.to_string()))
 }
 

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use crate::durable::work::parse_wait;
 use crate::http::body::read_json;
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::{json, json_of_set};
 use crate::routes::list_routes;
 
@@ -195,12 +195,12 @@ pub(crate) async fn all(node: &Node) -> Vec<ProcessView> {
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
     let processes = api.node.processes();
-    let info = processes.find(&parse_name(&path_parameters(path)?)?).await?;
+    let info = processes.find(&parse_name(&path_parameter(path)?)?).await?;
     Ok(json(&ProcessView::of(api.node.clone(), info).await))
 }
 
 pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
-    let (name, processes) = (parse_name(&path_parameters(path)?)?, api.node.processes());
+    let (name, processes) = (parse_name(&path_parameter(path)?)?, api.node.processes());
     let (body, mut keeps) = (read_json::<Value>(body, DEFINITION_BYTES).await?, Keeps::default());
     let is_left_out = |field| body.get(field).is_none_or(Value::is_null);
     let has_no_keep;
@@ -246,7 +246,7 @@ pub(crate) struct DeleteQuery {
 
 pub(crate) async fn delete(Call { api, client, query }: Call<DeleteQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let name = parse_name(&path_parameters(path)?)?;
+    let name = parse_name(&path_parameter(path)?)?;
     let is_forced = query_flag("force", query.force.as_deref())?;
     let before = json!(api.node.processes().find(&name).await.ok().map(|known| known.settings));
     api.node.processes().delete(&name, is_forced).await?;
@@ -264,7 +264,7 @@ pub(crate) struct RunsQuery {
 }
 
 pub(crate) async fn runs(Call { api, client, query }: Call<RunsQuery>, path: InPath) -> Result<Response, Refusal> {
-    let (name, processes) = (parse_name(&path_parameters(path)?)?, api.node.processes());
+    let (name, processes) = (parse_name(&path_parameter(path)?)?, api.node.processes());
     may_see_runs(&client, &api.node, &name).await?;
     let max = query.max.unwrap_or(DEFAULT_RUNS);
     if !(1..=MAX_LISTED_RUNS).contains(&max) {
@@ -312,11 +312,8 @@ pub(crate) struct ContinueQuery {
     exact: Option<String>,
 }
 
-pub(crate) async fn run(
-    Call { api, client, query }: Call<RunQuery>,
-    path: InPath<(String, String)>,
-) -> Result<Response, Refusal> {
-    let (name, run) = path_parameters(path)?;
+pub(crate) async fn run(Call { api, client, query }: Call<RunQuery>, path: InPath<2>) -> Result<Response, Refusal> {
+    let [name, run] = path.all()?;
     let (name, processes) = (parse_name(&name)?, api.node.processes());
     may_see_runs(&client, &api.node, &name).await?;
     let wait = query.wait.as_deref().map(parse_wait).transpose()?.unwrap_or_default();
@@ -331,7 +328,7 @@ pub(crate) async fn run(
 
 pub(crate) async fn continue_run(
     Call { api, client, query }: Call<ContinueQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     body: Body,
 ) -> Result<Response, Refusal> {
     #[derive(Deserialize)]
@@ -340,7 +337,7 @@ pub(crate) async fn continue_run(
         with: Continuation,
     }
 
-    let (name, run) = path_parameters(path)?;
+    let [name, run] = path.all()?;
     let (name, processes) = (parse_name(&name)?, api.node.processes());
     let Continue { with } = read_json(body, CONTINUATION_BYTES).await?;
     may_read(&client, &processes.find(&name).await?.log)?;

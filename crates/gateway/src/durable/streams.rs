@@ -25,7 +25,7 @@ use serde_json::{Map, Value, json};
 use crate::api::Api;
 use crate::http::body::read_json;
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::{json, json_of_set};
 use crate::messaging::patterns::parse_pattern;
 use crate::routes::list_routes;
@@ -232,7 +232,7 @@ pub(crate) async fn all(node: &Node) -> Result<Vec<StreamView>, Refusal> {
 
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
-    let info = api.node.streams().find(&parse_name(&path_parameters(path)?)?).await?;
+    let info = api.node.streams().find(&parse_name(&path_parameter(path)?)?).await?;
     Ok(json(&StreamView::of(&api.node.streams(), info).await))
 }
 
@@ -314,7 +314,7 @@ pub(crate) async fn put(
     path: InPath,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let name = parse_name(&path_parameters(path)?)?;
+    let name = parse_name(&path_parameter(path)?)?;
     let (body, mut keeps) = (read_json::<Value>(body, SETTINGS_BYTES).await?, Keeps::default());
     (keeps.copies, keeps.when_full) = (body.get("copies").is_none(), body.get("when_full").is_none());
     keeps.copies |= body
@@ -347,7 +347,7 @@ pub(crate) struct MoveQuery {
 
 pub(crate) async fn move_to(Call { api, client, query }: Call<MoveQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let (name, to) = (parse_name(&path_parameters(path)?)?, parse_node(&query.to, "to")?);
+    let (name, to) = (parse_name(&path_parameter(path)?)?, parse_node(&query.to, "to")?);
     let (streams, is_lost) = (api.node.streams(), query_flag("lost", query.lost.as_deref())?);
     let accepts_loss = query_flag("accept_loss", query.accept_loss.as_deref())?;
     if accepts_loss && !is_lost {
@@ -372,7 +372,7 @@ pub(crate) async fn move_to(Call { api, client, query }: Call<MoveQuery>, path: 
 
 pub(crate) async fn adopt(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let (name, streams) = (parse_name(&path_parameters(path)?)?, api.node.streams());
+    let (name, streams) = (parse_name(&path_parameter(path)?)?, api.node.streams());
     streams.adopt(&name).await?;
     tracing::info!(stream = %name, by = client.name(), "a client has adopted a stream");
     let after = json!({"home": streams.get(&name).map(|info| info.home)});
@@ -382,7 +382,7 @@ pub(crate) async fn adopt(Call { api, client, .. }: Call, path: InPath) -> Resul
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let name = parse_name(&path_parameters(path)?)?;
+    let name = parse_name(&path_parameter(path)?)?;
     let before = json!(api.node.streams().get(&name).map(|info| written(&info.settings)));
     if !api.node.streams().delete(&name).await? {
         return Err(StreamError::Unknown { name }.into());
@@ -402,7 +402,7 @@ pub(crate) struct PurgeQuery {
 
 pub(crate) async fn purge(Call { api, client, query }: Call<PurgeQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let name = parse_name(&path_parameters(path)?)?;
+    let name = parse_name(&path_parameter(path)?)?;
     let pattern = query
         .pattern
         .map(|text| parse_pattern(&text, "`pattern`"))

@@ -3,11 +3,7 @@
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
-use axum::extract::Request;
-use axum::http::HeaderValue;
-use axum::http::header::CONNECTION;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bellwether::{Node, Reservation};
 use bellwether_delivery::{Reason, Refusal, admit_subscriber, counted};
 use tokio::time::timeout;
@@ -19,29 +15,25 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Whole answers up to this size do not count. The buffers of their connection are larger.
 const FREE_BYTES: u64 = 4 * 1024;
 
-/// An extension of a request on a connection beyond the limits, with the number of idle connections that its listener allows.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Extra(pub(crate) usize);
-
-/// Answers a request if the node has a place for its connection.
-pub(crate) async fn admit(node: Node, class: Class, request: Request, next: Next) -> Response {
-    let admitted = match request.extensions().get() {
+/// Fails if the node has no place for the connection of a request. `beyond` is the limit that the connection exceeds, if it does.
+pub(crate) fn admit(node: &Node, class: Class, beyond: Option<usize>) -> Result<(), Refusal> {
+    match beyond {
         _ if class.may_use_reserve => Ok(()),
-        Some(Extra(places)) => Err(too_many_connections(*places)),
-        None if class.stays => admit_subscriber(&node),
+        Some(places) => Err(too_many_connections(places)),
+        None if class.stays => admit_subscriber(node),
         None => Ok(()),
-    };
-    if let Err(refusal) = admitted {
-        return ([(CONNECTION, HeaderValue::from_static("close"))], refusal).into_response();
     }
-    let response = next.run(request).await;
+}
+
+/// Counts a whole answer until it is written.
+pub(crate) async fn count(node: &Node, response: Response) -> Response {
     // A stream counts its own chunks.
     if response.body().size_hint().exact() <= Some(FREE_BYTES) {
         return response;
     }
     let (head, body) = response.into_parts();
     // Cannot fail: a whole answer is in memory.
-    let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let bytes = Box::pin(to_bytes(body, usize::MAX)).await.unwrap_or_default();
     let reserved = node.client_memory().output.count(bytes.len());
     Response::from_parts(head, Body::from(counted(bytes, reserved)))
 }

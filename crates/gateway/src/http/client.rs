@@ -1,20 +1,20 @@
 //! The authenticated client of a request.
 
+use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Request};
-use axum::http::header::WWW_AUTHENTICATE;
+use axum::extract::{FromRequestParts, OptionalFromRequestParts, Request};
 use axum::http::request::Parts;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use bellwether::Node;
 use bellwether::audit::Change;
-use bellwether_access::{ANONYMOUS, Access, AuthenticateError, Caller, Credentials, LimitExceeded, Session};
+use bellwether_access::{ANONYMOUS, AuthenticateError, Caller, Credentials, LimitExceeded, Session};
 use bellwether_delivery::{Reason, Refusal, Transport, open_session, refuse_user};
 
+use crate::api::Api;
 use crate::http::credentials::{has_query_token, misplaced_token, take_token};
-use crate::routes::Class;
+use crate::http::exchange::Exchange;
+use crate::routes::{Authentication, Class};
 
 /// The authenticated client of a request. Handlers take it as an argument. Its session, and with it the usage that
 /// counts towards the client's limits, lasts as long as a handler keeps a clone.
@@ -69,17 +69,21 @@ impl Deref for Client {
     }
 }
 
-/// Middleware that authenticates a request or rejects it. Handlers never see a token in the request's target.
-pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Request, next: Next) -> Response {
-    let peer = request
-        .extensions()
-        .get::<Transport>()
-        .copied()
-        .unwrap_or(Transport::Tcp);
-    let class = Class::noted(&request);
-    let is_open = !class.needs_credentials;
-    let had_query_token = has_query_token(&request);
-    let token = match take_token(&mut request) {
+/// Authenticates a request, and removes a token from its target, so that handlers never see it. Also returns whether the answer should
+/// ask for a token.
+pub(crate) fn authenticate(
+    api: &Api,
+    peer: Transport,
+    class: Class,
+    request: &mut Request,
+) -> Result<(Option<Client>, bool), Refusal> {
+    let (access, node) = (&api.access, &api.node);
+    let is_open = match class.authentication {
+        Authentication::Unchecked => return Ok((None, false)),
+        needed => needed == Authentication::Optional,
+    };
+    let had_query_token = has_query_token(request);
+    let token = match take_token(request) {
         // An open node requires no credentials. A proxy may pass on credentials that it has requested for itself.
         Err(_) if peer != Transport::Team && access.is_open() => Ok(None),
         token => token,
@@ -90,10 +94,10 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
     {
         // A health probe has no credentials and needs no permission, so it must not count as a refusal. The header tells
         // the dashboard to ask for a token before its first request.
-        return ([(WWW_AUTHENTICATE, "Bearer")], next.run(request).await).into_response();
+        return Ok((None, true));
     }
     let session = token.and_then(|token| {
-        let caller = match peer.authenticate(&access, token.as_deref()) {
+        let caller = match peer.authenticate(access, token.as_deref()) {
             Err(_) if had_query_token && token.is_none() => return Err(misplaced_token()),
             caller => caller?,
         };
@@ -102,7 +106,7 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
                 refuse_user(&caller, "use this path")?;
             }
             // A user with too many tabs is no problem of the node.
-            return open_session(&node, &caller);
+            return open_session(node, &caller);
         }
         let opened = match class.may_use_reserve {
             true => caller.open_operator_session(),
@@ -110,38 +114,47 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
         };
         Ok(opened.inspect_err(|_| node.client_memory().refused.add(1))?)
     });
-    match session {
-        Ok(session) => {
-            // A client that blocks its own name still learns which nodes have missed that.
-            let is_watched = session.caller().name() != ANONYMOUS && !request.uri().path().starts_with("/v1/blocked/");
-            let (caller, session) = (session.caller().clone(), Arc::new(session));
-            request.extensions_mut().insert(Client { session, node });
-            tokio::select! {
-                biased;
-                response = next.run(request) => response,
-                refusal = blocked(&caller), if is_watched => refusal.into_response(),
-            }
+    let client = session.map(|session| Client {
+        session: Arc::new(session),
+        node: node.clone(),
+    });
+    match client {
+        Err(_) if is_open => Ok((None, false)),
+        client => Ok((Some(client?), false)),
+    }
+}
+
+/// Waits until the name of the client of a request for `path` is blocked. Once an answer has begun, its stream watches that.
+pub(crate) fn blocked(client: Option<&Client>, path: &str) -> impl Future<Output = Refusal> + use<> {
+    // A client that blocks its own name still learns which nodes have missed that.
+    let watched = client.filter(|client| client.name() != ANONYMOUS && !path.starts_with("/v1/blocked/"));
+    let caller = watched.map(|client| client.caller().clone());
+    async move {
+        let Some(caller) = caller else {
+            return std::future::pending().await;
+        };
+        let mut changes = caller.changes();
+        while !caller.is_blocked() {
+            // The caller keeps the sender.
+            let _ = changes.changed().await;
         }
-        Err(_) if is_open => next.run(request).await,
-        Err(err) => err.into_response(),
+        Refusal::unauthenticated(AuthenticateError::Blocked, Some(caller.name()))
     }
 }
 
-/// Waits until the name of a client is blocked. Once an answer has begun, its stream watches that.
-async fn blocked(caller: &Caller) -> Refusal {
-    let mut changes = caller.changes();
-    while !caller.is_blocked() {
-        // The caller keeps the sender.
-        let _ = changes.changed().await;
-    }
-    Refusal::unauthenticated(AuthenticateError::Blocked, Some(caller.name()))
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for Client {
+impl FromRequestParts<Exchange> for Client {
     type Rejection = Refusal;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Refusal> {
-        let client = parts.extensions.get::<Self>().cloned();
+    async fn from_request_parts(_: &mut Parts, exchange: &Exchange) -> Result<Self, Refusal> {
+        let client = exchange.client.clone();
         client.ok_or_else(|| Refusal::new(Reason::Internal, "the request was not authenticated"))
+    }
+}
+
+impl OptionalFromRequestParts<Exchange> for Client {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(_: &mut Parts, exchange: &Exchange) -> Result<Option<Self>, Infallible> {
+        Ok(exchange.client.clone())
     }
 }

@@ -8,22 +8,22 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::Body;
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, StatusCode};
-use bellwether_delivery::{Handover, Transport};
+use bellwether_delivery::Handover;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use crate::http::admission::Extra;
+use crate::api::Api;
 use crate::http::endless::{Endless, RestOfBody, Takeover};
+use crate::http::exchange::{self, Connection};
 use crate::http::lingering::{self, LentStream};
 use crate::http::listener::AcceptedConnection;
 use crate::http::request_timer::{HEADER_TIMEOUT, IDLE_TIMEOUT, IdleConnections, RequestTimer};
@@ -41,13 +41,13 @@ const CONNECTION_BUFFER_BYTES: usize = 128 * 1024;
 /// or an operator is served.
 pub(crate) fn serve(
     client: AcceptedConnection,
-    router: TowerToHyperService<Router>,
+    api: Api,
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> {
     let span = tracing::error_span!("client", peer = client.origin());
-    let serving = serve_client(client, router, idle, is_extra, stop).instrument(span);
+    let serving = serve_client(client, api, idle, is_extra, stop).instrument(span);
     async move {
         match is_extra {
             false => serving.await,
@@ -58,7 +58,7 @@ pub(crate) fn serve(
 
 async fn serve_client(
     client: AcceptedConnection,
-    router: TowerToHyperService<Router>,
+    api: Api,
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
@@ -69,7 +69,7 @@ async fn serve_client(
         opened = Box::pin(client.open()) => opened,
         () = stop.cancelled() => return,
     };
-    let (stream, peer) = match opened {
+    let (stream, transport) = match opened {
         Ok(opened) => opened,
         Err(err) => {
             tracing::debug!(%err, "client connection failed before its first request");
@@ -78,17 +78,14 @@ async fn serve_client(
     };
     let (stream, mut returned) = LentStream::new(Box::new(stream));
     let handover = Handover::new(stop.clone(), &address);
+    let connection = Arc::new(Connection {
+        api,
+        transport,
+        handover: handover.clone(),
+        beyond: is_extra.then_some(idle.places),
+    });
     // Boxed, so that a subscriber does not keep its memory.
-    let rest = Box::pin(serve_requests(
-        stream,
-        peer,
-        handover.clone(),
-        router,
-        idle,
-        is_extra,
-        &stop,
-    ))
-    .await;
+    let rest = Box::pin(serve_requests(stream, connection, idle, &stop)).await;
     if let Some(session) = handover.into_session() {
         session.await;
     }
@@ -104,18 +101,15 @@ async fn serve_client(
 /// Returns the rest of the last answer if that is [endless](Endless).
 async fn serve_requests(
     stream: LentStream,
-    peer: Transport,
-    handover: Handover,
-    router: TowerToHyperService<Router>,
+    connection: Arc<Connection>,
     idle: Arc<IdleConnections>,
-    is_extra: bool,
     stop: &CancellationToken,
 ) -> Option<RestOfBody> {
+    let is_extra = connection.beyond.is_some();
     let (idle_timeout, header_timeout) = match is_extra {
         false => (IDLE_TIMEOUT, HEADER_TIMEOUT),
         true => (EXTRA_HEADER_TIMEOUT, EXTRA_HEADER_TIMEOUT),
     };
-    let places = idle.places;
     let timer = RequestTimer {
         idle,
         has_received: stream.has_received.clone(),
@@ -123,16 +117,11 @@ async fn serve_requests(
     };
     let (is_flushed, takeover) = (stream.is_flushed.clone(), Takeover::default());
     let (stopping, taking_over) = (stop.clone(), takeover.clone());
-    let service = service_fn(move |mut request: Request<Incoming>| {
-        let (takeover, version) = (taking_over.clone(), request.version());
-        request.extensions_mut().insert(peer);
-        request.extensions_mut().insert(handover.clone());
-        if is_extra {
-            request.extensions_mut().insert(Extra(places));
-        }
-        let (served, is_last) = (router.call(request), stopping.is_cancelled());
+    let service = service_fn(move |request: Request<Incoming>| {
+        let (takeover, version, is_last) = (taking_over.clone(), request.version(), stopping.is_cancelled());
+        let connection = connection.clone();
         async move {
-            let Ok(mut response) = served.await;
+            let mut response = exchange::answer(connection, request.map(Body::new)).await;
             let is_endless = response.extensions().get::<Endless>().is_some();
             if is_endless {
                 response = response.map(|body| takeover.first_part(body, version));

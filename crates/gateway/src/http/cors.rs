@@ -7,20 +7,17 @@ use axum::http::header::{
     ACCESS_CONTROL_REQUEST_METHOD, VARY,
 };
 use axum::http::{HeaderValue, Method, StatusCode};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 /// Seconds for which a browser may keep the answer to a preflight. Each request is checked all the same.
 const PREFLIGHT_SECONDS: &str = "600";
 
-/// Answers a request of an allowed page. Errors get the headers, too: the page could not read them otherwise.
-pub(crate) async fn answer(origin: HeaderValue, request: Request, next: Next) -> Response {
-    let is_preflight =
-        request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
-    let mut response = match is_preflight {
-        true => preflight(&request),
-        false => next.run(request).await,
-    };
+pub(crate) fn is_preflight(request: &Request) -> bool {
+    request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD)
+}
+
+/// Lets an allowed page read an answer. Errors get the headers, too: the page could not read them otherwise.
+pub(crate) fn allow(origin: HeaderValue, mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
@@ -29,7 +26,7 @@ pub(crate) async fn answer(origin: HeaderValue, request: Request, next: Next) ->
 }
 
 /// Allows what the browser asks for. A preflight has no token, so the rights are checked with the request itself.
-fn preflight(request: &Request) -> Response {
+pub(crate) fn preflight(request: &Request) -> Response {
     let mut response = StatusCode::NO_CONTENT.into_response();
     let headers = response.headers_mut();
     for (asked, allowed) in [

@@ -2,14 +2,11 @@
 
 use std::net::IpAddr;
 
-use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::http::header::HOST;
-use bellwether_access::Access;
 use bellwether_delivery::Transport;
 
 use crate::http::guard::split_port;
-use crate::routes::Class;
 
 /// Headers that proxies add, besides those that begin with `x-forwarded-`.
 const HEADERS: [&str; 7] = [
@@ -22,40 +19,23 @@ const HEADERS: [&str; 7] = [
     "x-envoy-external-address",
 ];
 
-/// An extension of each request that a proxy has forwarded.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Forwarded;
+/// Whether a proxy has forwarded the request, as an argument of a handler.
+pub(crate) struct Forwarded(pub(crate) bool);
 
-/// Marks a forwarded request, and notes if it gets all rights. `is_on_loopback` is about the listener of the setting `http`.
-pub(crate) fn mark(mut request: Request, access: &Access, is_on_loopback: bool) -> Request {
-    let peer = request
-        .extensions()
-        .get::<Transport>()
-        .copied()
-        .unwrap_or(Transport::Tcp);
-    if peer != Transport::Team
-        && is_forwarded(
-            request.headers(),
-            is_on_loopback && !matches!(peer, Transport::Unix { .. }),
-        )
-    {
-        request.extensions_mut().insert(Forwarded);
-        if access.is_open() && Class::noted(&request).needs_credentials {
-            access.note_forwarded();
-        }
-    }
-    request
-}
-
-/// Looks for a header of a proxy, and for a `Host` by which nobody can have dialed a listener on loopback.
-fn is_forwarded(headers: &HeaderMap, is_on_loopback: bool) -> bool {
+/// Looks for a header of a proxy, and for a `Host` by which nobody can have dialed a listener on loopback. `is_on_loopback` is about
+/// the listener of the setting `http`.
+pub(crate) fn is_forwarded(headers: &HeaderMap, transport: Transport, is_on_loopback: bool) -> bool {
     let mut names = headers.keys().map(|name| name.as_str());
     let has_header = names.any(|name| name.starts_with("x-forwarded-") || HEADERS.contains(&name));
     let is_foreign = || {
         let host = headers.get(HOST).and_then(|host| split_port(host.to_str().ok()?));
         host.is_some_and(|(host, _)| !is_this_host(&host))
     };
-    has_header || (is_on_loopback && is_foreign())
+    match transport {
+        Transport::Team => false,
+        Transport::Unix { .. } => has_header,
+        Transport::Tcp | Transport::Tls => has_header || (is_on_loopback && is_foreign()),
+    }
 }
 
 fn is_this_host(host: &str) -> bool {

@@ -14,12 +14,8 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::header::{HOST, ORIGIN, REFERER, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue, Version};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal, Transport};
 use tokio::sync::watch;
-
-use crate::http::cors;
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
@@ -36,38 +32,31 @@ pub(crate) type OwnHosts = watch::Receiver<Arc<[String]>>;
 /// Origins of the web pages that may use this node besides its own, from the configuration.
 pub(crate) type OtherOrigins = watch::Receiver<Arc<[String]>>;
 
-/// Middleware that passes a request on or rejects it. `team_host` is a further name, for the team listener alone.
-pub(crate) async fn guard(
-    hosts: OwnHosts,
-    team_host: Option<Arc<str>>,
-    origins: OtherOrigins,
-    request: Request,
-    next: Next,
-) -> Response {
-    // The request target may contain a host too, which then takes precedence over the header.
-    let target = request.uri().authority().map(|authority| authority.as_str());
-    let transport = request.extensions().get::<Transport>().copied();
-    let team_host = team_host.filter(|_| transport == Some(Transport::Team));
-    let own_port = match transport {
-        Some(Transport::Unix { .. }) => None,
-        _ if target.is_none() && is_bare_probe(&request) => None,
-        Some(Transport::Tls | Transport::Team) => Some(HTTPS_PORT),
-        Some(Transport::Tcp) | None => Some(HTTP_PORT),
-    };
-    let checked = own_port.map_or(Ok(None), |own_port| {
-        let (headers, path) = (request.headers(), request.uri().path());
-        let host = own_host(headers, target, &hosts, team_host.as_deref())?;
-        check_page(
-            headers,
-            path,
-            |origin| is_same_origin(origin, host, &hosts, own_port),
-            &origins,
-        )
-    });
-    match checked {
-        Ok(None) => next.run(request).await,
-        Ok(Some(origin)) => cors::answer(origin, request, next).await,
-        Err(err) => err.into_response(),
+/// The names by which a gateway is reached, and the pages that may use it.
+pub(crate) struct Guard {
+    pub(crate) hosts: OwnHosts,
+    /// A further name, for the team listener alone.
+    pub(crate) team_host: Option<Arc<str>>,
+    pub(crate) origins: OtherOrigins,
+    /// Whether the listener of the setting `http` is on loopback.
+    pub(crate) is_on_loopback: bool,
+}
+
+impl Guard {
+    /// Refuses the request of a foreign page. Returns the origin of a page of another site that is allowed.
+    pub(crate) fn check(&self, request: &Request, transport: Transport) -> Result<Option<HeaderValue>, Refusal> {
+        // The request target may contain a host too, which then takes precedence over the header.
+        let target = request.uri().authority().map(|authority| authority.as_str());
+        let own_port = match transport {
+            Transport::Unix { .. } => return Ok(None),
+            _ if target.is_none() && is_bare_probe(request) => return Ok(None),
+            Transport::Tls | Transport::Team => HTTPS_PORT,
+            Transport::Tcp => HTTP_PORT,
+        };
+        let team_host = self.team_host.as_deref().filter(|_| transport == Transport::Team);
+        let host = own_host(request.headers(), target, &self.hosts, team_host)?;
+        let is_own = |origin: &str| is_same_origin(origin, host, &self.hosts, own_port);
+        check_page(request.headers(), request.uri().path(), is_own, &self.origins)
     }
 }
 

@@ -1,17 +1,21 @@
 //! The parts of a request that handlers read: its client, its query, the parameters in its path, and what it accepts.
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{FromRequestParts, Path};
+use std::convert::Infallible;
+
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 use bellwether::{Instance, Topic};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::value::flag;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::api::Api;
 use crate::http::client::Client;
+use crate::http::exchange::Exchange;
+use crate::routes::match_path;
 
 /// The query of a request. Parse errors use the common JSON format.
 pub(crate) struct Query<T>(pub(crate) T);
@@ -39,19 +43,47 @@ pub(crate) struct Call<Q = NoQuery> {
     pub(crate) query: Q,
 }
 
-impl<Q: DeserializeOwned> FromRequestParts<Api> for Call<Q> {
+impl<Q: DeserializeOwned> FromRequestParts<Exchange> for Call<Q> {
     type Rejection = Refusal;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Refusal> {
-        let client = Client::from_request_parts(parts, api).await?;
-        let Query(query) = Query::from_request_parts(parts, api).await?;
-        let api = api.clone();
+    async fn from_request_parts(parts: &mut Parts, exchange: &Exchange) -> Result<Self, Refusal> {
+        let client = Client::from_request_parts(parts, exchange).await?;
+        let Query(query) = Query::from_request_parts(parts, exchange).await?;
+        let api = exchange.connection.api.clone();
         Ok(Self { api, client, query })
     }
 }
 
-/// The parameters in a path, for [`path_parameters`].
-pub(crate) type InPath<T = String> = Result<Path<T>, PathRejection>;
+/// The `N` parameters in a path, or the name of one that is not UTF-8.
+pub(crate) struct InPath<const N: usize = 1>(Result<[String; N], String>);
+
+impl<const N: usize> InPath<N> {
+    /// The parameters. Fails with `reason` if one is not UTF-8.
+    pub(crate) fn or(self, reason: Reason) -> Result<[String; N], Refusal> {
+        (self.0).map_err(|name| Refusal::new(reason, format!("Invalid URL: Invalid UTF-8 in `{name}`")))
+    }
+
+    /// The parameters. Nothing is at a path in which one is not UTF-8.
+    pub(crate) fn all(self) -> Result<[String; N], Refusal> {
+        self.or(Reason::UnknownPath)
+    }
+}
+
+impl<const N: usize> FromRequestParts<Exchange> for InPath<N> {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, exchange: &Exchange) -> Result<Self, Infallible> {
+        let (mut parameters, mut wrong) = ([const { String::new() }; N], None);
+        let mut places = parameters.iter_mut();
+        match_path(exchange.path, parts.uri.path(), |name, text| {
+            match (percent_decode_str(text).decode_utf8(), places.next()) {
+                (Ok(text), Some(place)) => *place = text.into_owned(),
+                _ => drop(wrong.get_or_insert_with(|| name.to_owned())),
+            }
+        });
+        Ok(Self(wrong.map_or(Ok(parameters), Err)))
+    }
+}
 
 pub(crate) fn parse_instance(text: &str) -> Result<Instance, Refusal> {
     text.parse::<Instance>()
@@ -62,10 +94,9 @@ pub(crate) fn parse_topic(text: &str) -> Result<Topic, Refusal> {
     Topic::new(text).map_err(|err| Refusal::new(Reason::BadTopic, format!("the topic is wrong: {err}")))
 }
 
-/// The parameters in a path. Fails if they are not UTF-8.
-pub(crate) fn path_parameters<T>(path: InPath<T>) -> Result<T, Refusal> {
-    path.map(|Path(parameters)| parameters)
-        .map_err(|err| Refusal::new(Reason::UnknownPath, err.body_text()))
+/// The only parameter in a path. Fails if it is not UTF-8.
+pub(crate) fn path_parameter(path: InPath) -> Result<String, Refusal> {
+    path.all().map(|[parameter]| parameter)
 }
 
 /// Whether the client asks for server-sent events.

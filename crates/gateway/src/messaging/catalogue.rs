@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::http::request::{InPath, Query, parse_instance, path_parameters};
+use crate::http::request::{InPath, Query, parse_instance, path_parameter};
 use crate::http::response::json;
 use crate::messaging::event_types;
 use crate::messaging::typed_publish::{check_built_in_version, find_type};
@@ -102,7 +102,7 @@ pub(crate) async fn instance(
     path: InPath,
     Query(query): Query<CatalogueQuery>,
 ) -> Result<Response, Refusal> {
-    let instance = path_parameters(path)?;
+    let instance = path_parameter(path)?;
     let instance: Instance = parse_instance(&instance)?;
     let own = match instance {
         INSTANCE => api.node.event_types().list(),
@@ -121,10 +121,10 @@ fn described(own: &[Arc<EventType>]) -> Vec<Value> {
 /// One message type, by its tag or name.
 pub(crate) async fn message_type(
     State(api): State<Api>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     Query(query): Query<TypeQuery>,
 ) -> Result<Response, Refusal> {
-    let (instance, tag) = path_parameters(path)?;
+    let [instance, tag] = path.all()?;
     let instance = parse_instance(&instance)?;
     if let Some(own) = event_types::find(&api, instance, &tag, Reason::NoSuchType)? {
         let version = own.version(query.schema_version.map_or(NEWEST, NonZeroU16::get))?;

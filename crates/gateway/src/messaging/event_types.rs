@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::http::body::read_json;
-use crate::http::request::{Call, InPath, parse_instance, path_parameters};
+use crate::http::request::{Call, InPath, parse_instance};
 use crate::http::response::{json, large_json};
 use crate::routes::list_routes;
 
@@ -61,7 +61,7 @@ struct Definition {
     topics: Vec<String>,
 }
 
-async fn put(Call { api, client, .. }: Call, path: InPath<(String, String)>, body: Body) -> Result<Response, Refusal> {
+async fn put(Call { api, client, .. }: Call, path: InPath<2>, body: Body) -> Result<Response, Refusal> {
     let name = name_in(path)?;
     let Definition { schema, topics } = read_json(body, DEFINITION_BYTES).await?;
     let topics = topics.iter().map(|text| {
@@ -89,7 +89,7 @@ async fn put(Call { api, client, .. }: Call, path: InPath<(String, String)>, bod
     Ok(with_warnings(answer, warnings, &set.unconfirmed))
 }
 
-async fn delete(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {
+async fn delete(Call { api, client, .. }: Call, path: InPath<2>) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = name_in(path)?;
     let before = present(&api, &name);
@@ -113,8 +113,8 @@ async fn asyncapi(State(api): State<Api>) -> Response {
     large_json(move || asyncapi_document(&own)).await
 }
 
-fn name_in(path: InPath<(String, String)>) -> Result<String, Refusal> {
-    let (instance, name) = path_parameters(path)?;
+fn name_in(path: InPath<2>) -> Result<String, Refusal> {
+    let [instance, name] = path.all()?;
     match parse_instance(&instance)? {
         INSTANCE => Ok(name),
         other => {

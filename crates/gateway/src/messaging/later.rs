@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters};
+use crate::http::request::{Call, InPath, path_parameter};
 use crate::http::response::{INCOMPLETE, json};
 use crate::routes::list_routes;
 
@@ -76,7 +76,7 @@ fn may_see(client: &Client, message: &LaterMessage) -> bool {
 }
 
 async fn find(api: &Api, client: &Client, path: InPath) -> Result<LaterMessage, Refusal> {
-    let id = path_parameters(path)?;
+    let id = path_parameter(path)?;
     let id: LaterId = id.parse().map_err(|err| {
         Refusal::new(
             Reason::UnknownLater,

@@ -6,7 +6,7 @@ use axum::response::Response;
 use bellwether_delivery::{Reason, Refusal, watch_room};
 use tokio::time::timeout;
 
-use crate::http::request::{Call, InPath, parse_instance, parse_topic, path_parameters};
+use crate::http::request::{Call, InPath, parse_instance, parse_topic};
 use crate::http::response::json;
 use crate::routes::list_routes;
 
@@ -24,8 +24,8 @@ list_routes! {
     GET "/v1/presence/{instance}/{*topic}" presence = presence, is for_programs for_users, errors BadInstance BadTopic Stopping;
 }
 
-async fn presence(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {
-    let (instance, topic) = path_parameters(path)?;
+async fn presence(Call { api, client, .. }: Call, path: InPath<2>) -> Result<Response, Refusal> {
+    let [instance, topic] = path.all()?;
     let (instance, topic) = (parse_instance(&instance)?, parse_topic(&topic)?);
     let mut watcher = watch_room(&api.node, client.session(), instance, &topic).await?;
     let list = timeout(LIST_WITHIN, watcher.next()).await;

@@ -16,7 +16,6 @@
 use std::num::NonZeroU16;
 
 use axum::body::Body;
-use axum::extract::Path;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use bellwether::{ContentType, Headers, Instance};
@@ -167,12 +166,12 @@ with_publish_options! {
 /// Publishes the body. Other errors in the request are reported before the body is read.
 pub(crate) async fn publish(
     Call { api, client, mut query }: Call<PublishQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     headers: HeaderMap,
     share: Share,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let Path((instance, topic)) = path.map_err(|err| Refusal::new(Reason::BadTopic, err.body_text()))?;
+    let [instance, topic] = path.or(Reason::BadTopic)?;
     let instance = parse_instance(&instance)?;
     let mut assurance = query.take_options().assurance()?;
     assurance.request_key = request_key(&headers);

@@ -15,7 +15,6 @@ mod task;
 
 pub use self::protocol::check_socket_frames;
 
-use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -43,7 +42,7 @@ pub(crate) async fn socket(
     State(api): State<Api>,
     client: Client,
     headers: HeaderMap,
-    Extension(handover): Extension<Handover>,
+    handover: Handover,
     upgrade: Result<Upgrade, &'static str>,
 ) -> Result<Response, Refusal> {
     let upgrade = upgrade.map_err(|err| {

@@ -82,7 +82,7 @@ list_routes! {
 pub(crate) async fn subscribe(
     Call { api, client, query }: Call<Vec<(String, String)>>,
     headers: HeaderMap,
-    Extension(handover): Extension<Handover>,
+    handover: Handover,
 ) -> Result<Response, Refusal> {
     let request = SubscribeRequest::parse(&query, &headers, &api.node)?;
     if let Some((store, name)) = &request.session {

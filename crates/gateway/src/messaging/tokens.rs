@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CACHE_CONTROL;
@@ -50,7 +49,7 @@ struct Wanted {
 
 async fn make(
     Call { api, client, .. }: Call,
-    forwarded: Option<Extension<Forwarded>>,
+    Forwarded(is_forwarded): Forwarded,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -59,7 +58,7 @@ async fn make(
         Ok(Some(token)) if client.token_name().is_none() => Transport::Team.authenticate(&api.access, Some(&token))?,
         _ => client.caller().clone(),
     };
-    if forwarded.is_some() && maker.token_name().is_none() {
+    if is_forwarded && maker.token_name().is_none() {
         let words =
             "a request that a proxy has forwarded gets no token without a token of its own; ask the node directly";
         return Err(Refusal::new(Reason::Denied, words));

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::http::body::{parse_flat, parse_typed, read_within, with_tree};
-use crate::http::request::{Call, InPath, parse_instance, path_parameters};
+use crate::http::request::{Call, InPath, parse_instance};
 use crate::http::response::json;
 use crate::messaging::event_types;
 use crate::messaging::idempotency::request_key;
@@ -91,7 +91,7 @@ enum Type {
 
 pub(crate) async fn publish(
     Call { api, client, mut query }: Call<MessageQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -149,7 +149,7 @@ pub(crate) async fn publish(
 
 pub(crate) async fn validate(
     Call { api, query, .. }: Call<ValidateQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     body: Body,
 ) -> Result<Response, Refusal> {
     #[derive(Serialize)]
@@ -250,8 +250,8 @@ pub(crate) fn check_built_in_version(version: Option<NonZeroU16>) -> Result<(), 
     }
 }
 
-fn parse_path(path: InPath<(String, String)>) -> Result<(Instance, String), Refusal> {
-    let (instance, tag) = path_parameters(path)?;
+fn parse_path(path: InPath<2>) -> Result<(Instance, String), Refusal> {
+    let [instance, tag] = path.all()?;
     Ok((parse_instance(&instance)?, tag))
 }
 

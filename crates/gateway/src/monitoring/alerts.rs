@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::http::body::{parse_json, read_within};
-use crate::http::request::{Call, InPath, path_parameters};
+use crate::http::request::{Call, InPath, path_parameter};
 use crate::http::response::{incomplete_if, json};
 use crate::monitoring::services::{hide_output, items, may_receive_alert};
 use crate::routes::list_routes;
@@ -133,7 +133,7 @@ pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Resu
 /// Returns one alert by its id, or by the id of a repetition.
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
-    let alert_id = path_parameters(path)?;
+    let alert_id = path_parameter(path)?;
     match api.node.alerts().one(&alert_id).filter(|alert| may_see(&client, alert)) {
         Some(alert) => Ok(json(
             &AlertRow::new(alert, &api.node.alerts().paging(), client.caller()).with_notifications(&api),
@@ -151,7 +151,7 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
 /// Publishes an acknowledgement, which takes effect on every node.
 pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
     client.may_publish(Instance::Alerts, ACKNOWLEDGEMENTS)?;
-    let alert_id = path_parameters(path)?;
+    let alert_id = path_parameter(path)?;
     if alert_id.len() > MAX_ALERT_ID_BYTES {
         let words = format!(
             "the id of an alert has at most {MAX_ALERT_ID_BYTES} bytes, not {}",

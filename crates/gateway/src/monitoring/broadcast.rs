@@ -21,7 +21,7 @@ pub(crate) use self::call::arguments_of;
 use crate::api::Api;
 use crate::http::body::{List, parse_typed, read_within, with_tree};
 use crate::http::client::Client;
-use crate::http::request::{InPath, path_parameters};
+use crate::http::request::{InPath, path_parameter};
 use crate::http::response::json;
 use crate::messaging::idempotency::{KEY, request_key};
 use crate::messaging::publication::answer;
@@ -60,7 +60,7 @@ pub(crate) async fn broadcast(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let helper = path_parameters(path)?;
+    let helper = path_parameter(path)?;
     let helper = call::helper(&helper)?;
     client.may_publish_some(Some(call::instance_of(helper)))?;
     let node = api.node.clone();

@@ -11,7 +11,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::response::Response;
 use bellwether::audit::Change;
 use bellwether::catalogue::level;
@@ -217,7 +217,7 @@ pub(crate) fn answer_nodes(node: &Node) {
 }
 
 fn parse(service: InPath) -> Result<String, Refusal> {
-    let Path(service) = service.map_err(|err| Refusal::new(Reason::BadField, err.body_text()))?;
+    let [service] = service.or(Reason::BadField)?;
     Ok(service)
 }
 

@@ -7,15 +7,13 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::LazyLock;
 
-use axum::Router;
-use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use bellwether_delivery::{Reason, Refusal};
 use bytes::Bytes;
 
-use crate::api::{Api, wrong_method};
+use crate::http::request::{InPath, path_parameter};
+use crate::routes::list_routes;
 
 /// Allows only these files and this node. Text can never become HTML or a script, even if one of the files tries.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
@@ -108,18 +106,20 @@ struct File {
     content: &'static [u8],
 }
 
-/// Needs no authentication; add it outside of that layer.
-pub(crate) fn router() -> Router<Api> {
-    Router::new()
-        .route(
-            "/dashboard",
-            get(|headers: HeaderMap| async move { serve(PAGE, &headers) }),
-        )
-        .route(
-            "/dashboard/{file}",
-            get(|Path(name): Path<String>, headers: HeaderMap| async move { serve(&name, &headers) }),
-        )
-        .method_not_allowed_fallback(wrong_method)
+list_routes! {
+    /// The dashboard
+    GET "/dashboard" dashboard = page, is unchecked;
+
+    /// A file of the dashboard
+    GET "/dashboard/{file}" dashboard_file = file, is unchecked;
+}
+
+async fn page(headers: HeaderMap) -> Response {
+    serve(PAGE, &headers)
+}
+
+async fn file(name: InPath, headers: HeaderMap) -> Result<Response, Refusal> {
+    Ok(serve(&path_parameter(name)?, &headers))
 }
 
 fn serve(name: &str, headers: &HeaderMap) -> Response {

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::http::body::{parse_optional, read_json, read_within, with_tree};
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters};
+use crate::http::request::{Call, InPath, path_parameter};
 use crate::http::response::json;
 use crate::monitoring::alerts::may_hide_some;
 use crate::routes::list_routes;
@@ -299,7 +299,7 @@ async fn show(api: &Api, caller: &Caller, name: &EndpointName) -> Result<Respons
 }
 
 fn name(path: InPath) -> Result<EndpointName, Refusal> {
-    let name = path_parameters(path)?;
+    let name = path_parameter(path)?;
     name.parse()
         .map_err(|err: bellwether_outside::rules::EndpointNameError| {
             Refusal::violation(Violation::InvalidFields, &["name"], err.to_string())

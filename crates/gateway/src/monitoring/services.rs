@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::{json, large_json};
 use crate::operating::control::{ControlRequest, control, stopping};
 use crate::routes::list_routes;
@@ -163,7 +163,7 @@ async fn hosts(Call { api, client, query }: Call<HostsQuery>) -> Result<Response
 
 async fn forget(Call { api, client, query }: Call<ForgetQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let service = path_parameters(path)?;
+    let service = path_parameter(path)?;
     let done = api.node.services().forget(&service, query.node.as_deref()).await;
     if done.forgotten.is_empty() {
         let on = query

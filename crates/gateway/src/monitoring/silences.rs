@@ -12,7 +12,7 @@ use bellwether_text::{excerpt, quantity};
 use serde::Deserialize;
 
 use crate::http::body::read_json;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::json;
 use crate::routes::list_routes;
 
@@ -95,7 +95,7 @@ async fn add(Call { api, client, .. }: Call, body: Body) -> Result<Response, Ref
 
 async fn end(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_silence()?;
-    let id = path_parameters(path)?;
+    let id = path_parameter(path)?;
     let change = api.node.alerts().silences().end(&id, client.name()).await;
     Ok(json(&change.map_err(|err| refusal(&err))?))
 }

@@ -1,8 +1,7 @@
 //! `/v1/subscription_health`: health of the subscriptions of stores.
 
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::catalogue::Message;
@@ -97,7 +96,7 @@ pub(crate) async fn stores(State(api): State<Api>, client: Client) -> Result<Res
 
 pub(crate) async fn store(State(api): State<Api>, client: Client, store: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
-    let Path(store) = store.map_err(|err| bad_path(&err))?;
+    let [store] = store.or(Reason::BadField)?;
     let health = api.node.subscription_health();
     let names = health.names(&store);
     if names.is_empty() {
@@ -116,17 +115,13 @@ pub(crate) async fn store(State(api): State<Api>, client: Client, store: InPath)
 
 pub(crate) async fn settings(State(api): State<Api>, client: Client, store: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
-    let Path(store) = store.map_err(|err| bad_path(&err))?;
+    let [store] = store.or(Reason::BadField)?;
     Ok(response::json(&StoreMonitoring::from(
         api.node.health_monitoring_of(&store),
     )))
 }
 
-pub(crate) async fn one(
-    State(api): State<Api>,
-    client: Client,
-    path: InPath<(String, String)>,
-) -> Result<Response, Refusal> {
+pub(crate) async fn one(State(api): State<Api>, client: Client, path: InPath<2>) -> Result<Response, Refusal> {
     client.may_look()?;
     #[derive(Serialize)]
     struct WithChanges {
@@ -136,7 +131,7 @@ pub(crate) async fn one(
         changes: Vec<PastChange>,
     }
 
-    let Path((store, name)) = path.map_err(|err| bad_path(&err))?;
+    let [store, name] = path.or(Reason::BadField)?;
     let subscription = subscription(&api.node, &store, &name).filter(|_| may_see(client.caller(), &store, &name));
     let subscription = subscription.ok_or_else(|| unknown("this node does not know that subscription"))?;
     let mut changes = api.node.subscription_health().history(Some(&store));
@@ -147,11 +142,11 @@ pub(crate) async fn one(
 pub(crate) async fn report(
     State(api): State<Api>,
     client: Client,
-    path: InPath<(String, String, String)>,
+    path: InPath<3>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let Path((store, name, event)) = path.map_err(|err| bad_path(&err))?;
+    let [store, name, event] = path.or(Reason::BadField)?;
     for (what, text) in [("store", &store), ("subscription", &name), ("event", &event)] {
         check_name(format_args!("the {what}"), text, Reason::BadField)?;
     }
@@ -184,10 +179,6 @@ fn subscription(node: &Node, store: &str, name: &str) -> Option<Subscription> {
         record: health.record(store, name)?,
         emission: health.emission(store, name),
     })
-}
-
-fn bad_path(err: &PathRejection) -> Refusal {
-    Refusal::new(Reason::BadField, err.body_text())
 }
 
 fn unknown(words: &str) -> Refusal {

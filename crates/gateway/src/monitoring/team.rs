@@ -8,7 +8,7 @@ use bellwether_access::Principal;
 use bellwether_delivery::{Reason, Refusal};
 use serde_json::json;
 
-use crate::http::request::{Call, InPath, path_parameters};
+use crate::http::request::{Call, InPath, path_parameter};
 use crate::http::response::json;
 use crate::monitoring::alerts::ACKNOWLEDGEMENTS;
 use crate::routes::list_routes;
@@ -64,7 +64,7 @@ async fn unblock(Call { api, client, .. }: Call, path: InPath) -> Result<Respons
 }
 
 fn name_in(path: InPath) -> Result<String, Refusal> {
-    let name = path_parameters(path)?;
+    let name = path_parameter(path)?;
     Principal::check_name_to_block(&name)
         .map_err(|err| Refusal::violation(Violation::InvalidFields, &["name"], err.to_string()))?;
     Ok(name)

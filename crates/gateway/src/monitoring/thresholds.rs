@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::http::body::read_json;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::json;
 use crate::routes::list_routes;
 
@@ -83,7 +83,7 @@ pub(crate) async fn put(
     path: InPath,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let (id, is_for_mesh) = (path_parameters(path)?, query_flag("mesh", query.mesh.as_deref())?);
+    let (id, is_for_mesh) = (path_parameter(path)?, query_flag("mesh", query.mesh.as_deref())?);
     let threshold = parse(id, read_json(body, RULE_BYTES).await?, is_for_mesh)?;
     let (id, is_for_mesh) = (&threshold.rule.id, threshold.scope == ThresholdScope::Mesh);
     let before = find(&api.node, id, is_for_mesh);
@@ -108,7 +108,7 @@ pub(crate) async fn put(
 
 pub(crate) async fn delete(Call { api, client, query }: Call<ChangeQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let (id, is_for_mesh): (String, _) = (path_parameters(path)?, query_flag("mesh", query.mesh.as_deref())?);
+    let (id, is_for_mesh) = (path_parameter(path)?, query_flag("mesh", query.mesh.as_deref())?);
     let (table, before) = (api.node.metric_table(), find(&api.node, &id, is_for_mesh));
     let scope = before.as_ref().map(|threshold| threshold.scope);
     match scope {

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::api::Api;
 use crate::http::client::Client;
-use crate::http::request::{Call, InPath, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::json;
 use crate::routes::list_routes;
 
@@ -310,7 +310,7 @@ pub(crate) async fn check_leave(Call { api, client, .. }: Call) -> Result<Respon
 
 pub(crate) async fn forget(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let name = path_parameters(path)?;
+    let name = path_parameter(path)?;
     let node = NodeId::new(&name).map_err(|err| Refusal::new(Reason::UnknownMember, err.to_string()))?;
     let work = api.node.forget_and_list(&node).await.map_err(not_forgotten)?;
     Ok(json(&on_forgotten(&api, &client, &node, &work)))

@@ -1,6 +1,5 @@
 //! `GET /healthz` and `/readyz`: whether the process answers, and whether the node has joined the mesh.
 
-use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -53,7 +52,7 @@ struct Check {
 /// Whether the node has joined the mesh and is not stopping. Authorized clients also get the reason why it waits.
 pub(crate) async fn readyz(
     State(api): State<Api>,
-    client: Option<Extension<Client>>,
+    client: Option<Client>,
     Query(query): Query<ReadyQuery>,
 ) -> Result<Response, Refusal> {
     let mut readiness = api.node.readiness();
@@ -61,7 +60,7 @@ pub(crate) async fn readyz(
         readiness.ready = false;
         readiness.waiting_for = "nothing: the node is stopping".to_owned();
     }
-    let may_look = client.is_some_and(|Extension(client)| client.has_look_permission());
+    let may_look = client.is_some_and(|client| client.has_look_permission());
     let mut answer = match (may_look, query.verbose) {
         (true, None) => response::json(&readiness),
         (true, Some(_)) => response::json(&json!({

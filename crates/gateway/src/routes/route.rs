@@ -21,21 +21,17 @@
 //! after the handler, names its [class](Class) by the methods of that, such as `is for_programs building(8)`.
 
 use std::pin::Pin;
-use std::sync::Arc;
 
-use axum::body::Body;
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::response::{IntoResponse, Response};
-use axum::routing::MethodRouter;
-use bellwether::{Instance, Node};
+use axum::response::Response;
+use bellwether::Instance;
 use bellwether_delivery::{Reason, Refusal};
 use serde_json::{Map, Value, json};
 
 use super::{Class, schema};
-use crate::api::Api;
-use crate::http::admission::reserve;
 use crate::http::client::Client;
+use crate::http::exchange::Exchange;
 
 pub(super) const JSON: &str = "application/json";
 
@@ -69,7 +65,9 @@ pub(crate) struct Route {
     /// Errors besides those that follow from the parameters and the body.
     pub(crate) errors: &'static [Reason],
     pub(crate) class: Class,
-    pub(crate) router: MethodRouter<Api>,
+    /// Without it, the handler gets no body.
+    pub(crate) need: Option<Need>,
+    pub(crate) handler: Erased,
 }
 
 /// The right without which the body of a request is not read.
@@ -89,7 +87,10 @@ pub(crate) enum Need {
 }
 
 impl Need {
-    fn check(self, client: Option<&Client>) -> Result<(), Refusal> {
+    pub(crate) fn check(self, client: Option<&Client>) -> Result<(), Refusal> {
+        if let Self::NoRight = self {
+            return Ok(());
+        }
         let client = client.ok_or_else(|| Refusal::new(Reason::Internal, "the request was not authenticated"))?;
         Ok(match self {
             Self::Administer => client.may_administer(),
@@ -120,10 +121,8 @@ macro_rules! list_routes {
                 lines: &[$($line,)+ $($($shared),+)?],
                 errors: &[$($(bellwether_delivery::Reason::$error),+)?],
                 class: $crate::routes::Class::DEFAULT$($(.$class($($mib)?))+)?,
-                router: axum::routing::on(
-                    axum::routing::MethodFilter::$method,
-                    $crate::routes::erased($handler, None$(.or(Some($crate::routes::Need::$need)))?),
-                ),
+                need: None$(.or(Some($crate::routes::Need::$need)))?,
+                handler: $crate::routes::erased($handler),
             }),+]
         }
     };
@@ -132,43 +131,11 @@ pub(crate) use list_routes;
 
 type PendingResponse = Pin<Box<dyn Future<Output = Response> + Send>>;
 
-/// The type of every handler, or axum's router would be compiled again for each of them.
-#[derive(Clone)]
-pub(crate) struct Erased(Arc<dyn Fn(Request, Api) -> PendingResponse + Send + Sync>);
+/// The type of every handler.
+type Erased = Box<dyn Fn(Request, Exchange) -> PendingResponse + Send + Sync>;
 
-pub(crate) fn erased<H: Handler<T, Api>, T: 'static>(handler: H, need: Option<Need>) -> Erased {
-    Erased(Arc::new(move |mut request, api| {
-        match need.map(|need| need.check(request.extensions().get())) {
-            Some(Ok(())) => {}
-            Some(Err(refusal)) => return Box::pin(std::future::ready(refusal.into_response())),
-            None => *request.body_mut() = Body::empty(),
-        }
-        let bytes = Class::noted(&request).building_bytes;
-        let node = (bytes > 0).then(|| api.node.clone());
-        let answering = Box::pin(handler.clone().call(request, api));
-        match node {
-            Some(node) => built(node, bytes, answering),
-            None => answering,
-        }
-    }))
-}
-
-/// Builds an answer once there is memory for that.
-fn built(node: Node, bytes: usize, answering: PendingResponse) -> PendingResponse {
-    Box::pin(async move {
-        match reserve(&node, bytes).await {
-            Ok(_reserved) => answering.await,
-            Err(refusal) => refusal.into_response(),
-        }
-    })
-}
-
-impl Handler<(), Api> for Erased {
-    type Future = PendingResponse;
-
-    fn call(self, request: Request, api: Api) -> PendingResponse {
-        (self.0)(request, api)
-    }
+pub(crate) fn erased<H: Handler<T, Exchange, Future = PendingResponse>, T>(handler: H) -> Erased {
+    Box::new(move |request, exchange| handler.clone().call(request, exchange))
 }
 
 impl Route {

@@ -24,7 +24,7 @@ fn operations() -> Vec<(String, Value)> {
 }
 
 #[test]
-fn exactly_the_path_parameters_are_described() {
+fn exactly_the_path_parameter_are_described() {
     for (name, operation) in operations() {
         let in_path: BTreeSet<&str> = name
             .split('{')

@@ -10,7 +10,6 @@
 use std::num::NonZeroU16;
 
 use axum::body::Body;
-use axum::extract::Path;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::streams::{Append, AppendError, Expect, MAX_APPENDED};
@@ -94,11 +93,11 @@ struct Answer {
 /// Appends the events in the body. Other errors in the request are reported before the body is read.
 pub(crate) async fn append(
     Call { api, client, query }: Call<AppendQuery>,
-    path: InPath<(String, String)>,
+    path: InPath<2>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
-    let Path((name, topic)) = path.map_err(|err| Refusal::new(Reason::BadTopic, err.body_text()))?;
+    let [name, topic] = path.or(Reason::BadTopic)?;
     let (expect, name) = (query.expect()?, parse_name(&name)?);
     let (fields, assurance) = query.into_parts()?;
     let stream = api.node.streams().find(&name).await?;

@@ -21,7 +21,7 @@ use serde_json::json;
 use tokio_util::sync::ReusableBoxFuture;
 
 use super::{STREAM_NAME, parse_name};
-use crate::http::request::{Call, InPath, accepts, accepts_sse, path_parameters, query_flag};
+use crate::http::request::{Call, InPath, accepts, accepts_sse, path_parameter, query_flag};
 use crate::http::response::push_list;
 use crate::http::stream::{self, Items, Output};
 use crate::http::stream_format::StreamFormat;
@@ -70,7 +70,7 @@ pub(crate) async fn read(
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let request = ReadRequest::parse(&query, &headers)?;
-    let info = api.node.streams().find(&parse_name(&path_parameters(path)?)?).await?;
+    let info = api.node.streams().find(&parse_name(&path_parameter(path)?)?).await?;
     let patterns = match request.read.patterns.is_empty() {
         true => info.settings.patterns.clone(),
         false => request.read.patterns.clone(),

@@ -4,17 +4,12 @@
 //! read any further. One request at a time may overdraw it, since requests that each hold a part would otherwise wait for each
 //! other for ever.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
-use axum::extract::{FromRequestParts, Request, State};
-use axum::http::request::Parts;
-use axum::middleware::Next;
-use axum::response::Response;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_lock::Mutex;
 use bytes::Bytes;
@@ -22,7 +17,6 @@ use hyper::body::{Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-use super::unpacking::Window;
 use super::{BODY_READ_TIMEOUT, Unreadable, refusal_of_body};
 use crate::http::client::Client;
 
@@ -66,31 +60,17 @@ impl Budget {
         }
     }
 
-    /// Middleware that counts the body of a request, after it is unpacked.
-    pub(crate) async fn count(State(budget): State<Self>, request: Request, next: Next) -> Response {
-        if request
-            .body()
-            .size_hint()
-            .upper()
-            .is_some_and(|bytes| bytes <= FREE_BYTES as u64)
-        {
-            return next.run(request).await;
+    /// Counts the body of a request, after it is unpacked. Its decoder keeps up to `window` bytes.
+    pub(crate) fn count(&self, client: Option<&Client>, body: &mut Body, window: usize) -> Share {
+        if body.size_hint().upper().is_some_and(|bytes| bytes <= FREE_BYTES as u64) {
+            return Share::default();
         }
-        let (mut parts, body) = request.into_parts();
-        let window = parts.extensions.get().map_or(0, |Window(bytes)| *bytes);
         // A request of a polling page has no client here.
-        let is_of_user = (parts.extensions.get::<Client>()).is_none_or(|client| client.user_name().is_some());
-        let budget = budget
-            .of_users
-            .as_deref()
-            .filter(|_| is_of_user)
-            .unwrap_or(&budget)
-            .clone();
-        let (body, share) = budget.counted(body, window);
-        parts.extensions.insert(share.clone());
-        let response = next.run(Request::from_parts(parts, body)).await;
-        drop(share);
-        response
+        let is_of_user = client.is_none_or(|client| client.user_name().is_some());
+        let budget = self.of_users.as_deref().filter(|_| is_of_user).unwrap_or(self);
+        let share;
+        (*body, share) = budget.clone().counted(std::mem::take(body), window);
+        share
     }
 
     fn counted(self, body: Body, max_window: usize) -> (Body, Share) {
@@ -128,14 +108,6 @@ impl Share {
             (held.bytes, held.deadline) = (bytes, None);
             held.release_surplus();
         }
-    }
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for Share {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(parts.extensions.remove().unwrap_or_default())
     }
 }
 
@@ -249,6 +221,8 @@ impl HttpBody for Counted {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
     use futures_core::Stream;
     use tokio::time::timeout;
 

@@ -7,8 +7,6 @@ use std::task::{Context, Poll, ready};
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::excerpt;
 use bytes::{Buf, Bytes};
@@ -24,8 +22,8 @@ const PIECE_BYTES: usize = 32 * 1024;
 /// The window of zstd has at most 8 MiB in HTTP (RFC 9659).
 const ZSTD_WINDOW_LOG: u32 = 23;
 
-/// Middleware that replaces a compressed body by its content.
-pub(crate) async fn unpack(mut request: Request, next: Next) -> Response {
+/// Replaces a compressed body by its content. Returns how many of the unpacked bytes the decoder keeps.
+pub(crate) async fn unpack(request: &mut Request) -> Result<usize, Refusal> {
     let values = request.headers().get_all(header::CONTENT_ENCODING).iter();
     let values: Vec<String> = values
         .map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase())
@@ -37,7 +35,7 @@ pub(crate) async fn unpack(mut request: Request, next: Next) -> Response {
         .collect();
     encodings.retain(|encoding| !["", "identity"].contains(encoding));
     let encoding = match encodings[..] {
-        [] => return next.run(request).await,
+        [] => return Ok(0),
         ["gzip" | "x-gzip"] => Encoding::Gzip,
         ["zstd"] => Encoding::Zstd,
         _ => {
@@ -46,27 +44,23 @@ pub(crate) async fn unpack(mut request: Request, next: Next) -> Response {
                 excerpt(&encodings.join(", "))
             );
             // The answer does not depend on whether the client sends the rest.
-            let _ = tokio::time::timeout(BODY_READ_TIMEOUT, discard(&mut request.into_body())).await;
-            return Refusal::new(Reason::BadContentEncoding, words).into_response();
+            let _ = Box::pin(tokio::time::timeout(BODY_READ_TIMEOUT, discard(request.body_mut()))).await;
+            return Err(Refusal::new(Reason::BadContentEncoding, words));
         }
     };
-    if let Encoding::Zstd = encoding {
-        request.extensions_mut().insert(Window(1 << ZSTD_WINDOW_LOG));
-    }
-    let unpacked = |body| Unpacked {
-        body,
+    *request.body_mut() = Body::from_stream(Unpacked {
+        body: std::mem::take(request.body_mut()),
         encoding,
         decoder: None,
         bytes: 0,
         has_yielded: true,
         has_ended: false,
-    };
-    next.run(request.map(|body| Body::from_stream(unpacked(body)))).await
+    });
+    Ok(match encoding {
+        Encoding::Gzip => 0,
+        Encoding::Zstd => 1 << ZSTD_WINDOW_LOG,
+    })
 }
-
-/// The decoder of a request keeps up to this many of the bytes that it has unpacked.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Window(pub(super) usize);
 
 #[derive(Debug, Clone, Copy)]
 enum Encoding {

@@ -17,7 +17,6 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
@@ -78,8 +77,8 @@ pub(crate) async fn receive(
     State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
-    Extension(handover): Extension<Handover>,
-    Extension(peer): Extension<Transport>,
+    handover: Handover,
+    peer: Transport,
 ) -> Result<Response, PollError> {
     check_listener(peer)?;
     params.check_version()?;
@@ -104,7 +103,7 @@ pub(crate) async fn send(
     State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
-    Extension(peer): Extension<Transport>,
+    peer: Transport,
     body: Body,
 ) -> Result<Response, PollError> {
     check_listener(peer)?;

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Query, State};
+use axum::extract::{FromRef, FromRequestParts, Query, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get};
-use axum::{Extension, Router};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bellwether::Node;
@@ -15,9 +13,10 @@ use bellwether_access::{Access, AuthenticateError};
 use bellwether_delivery::{Handover, Reason, Refusal, Transport, Upgrade, max_payload_bytes, open_session};
 use bellwether_text::excerpt;
 
+use crate::http::exchange::Exchange;
 use crate::messaging::phoenix::long_poll::{self, PollSessions};
 use crate::messaging::phoenix::socket::{SocketSetup, serve};
-use crate::routes::Class;
+use crate::routes::list_routes;
 
 /// Allowance per frame on top of the payload, for topic, event, refs and message fields.
 const FRAME_OVERHEAD_BYTES: usize = 16 * 1024;
@@ -31,32 +30,27 @@ const SUB_PROTOCOL: &str = "phoenix";
 /// Prefix of a sub-protocol that carries the access token in base64url.
 const BEARER: &str = "base64url.bearer.phx.";
 
-const WEB_SOCKET: &str = "/socket/websocket";
-const LONG_POLL: &str = "/socket/longpoll";
-/// Of a polling client, only the first request is admitted as a subscriber.
-pub(crate) const CLASSES: [(&str, Class); 2] = [
-    (WEB_SOCKET, Class::DEFAULT.staying()),
-    (LONG_POLL, Class::DEFAULT.for_programs()),
-];
+// These routes authenticate their own requests, because a browser can send a token only in the query or as a sub-protocol.
+list_routes! {
+    /// Open a socket. When the gateway stops, it is closed with 1012 (service restart).
+    GET "/socket/websocket" channels = open, is unchecked staying;
 
-/// Routes for clients whose socket is at `/socket`: `/socket/websocket`, and `/socket/longpoll`.
-///
-/// These routes authenticate their own requests, because a browser can send a token only in the query or as a
-/// sub-protocol. Do not put an authentication layer in front of them. A check of the `Origin` header, however, must be
-/// in front. The extensions of each request must hold its [`Transport`] and a [`Handover`], in which the socket
-/// continues; when the handover's stop token is cancelled, the socket is closed with 1012 (service restart).
-pub(crate) fn router<S: Clone + Send + Sync + 'static>(node: Node, access: Access) -> Router<S> {
-    let poll_sessions = PollSessions::default();
-    poll_sessions.answer_nodes(&node);
-    let opener = Opener {
-        node,
-        access,
-        poll_sessions,
-    };
-    Router::new()
-        .route(WEB_SOCKET, any(open))
-        .route(LONG_POLL, get(long_poll::receive).post(long_poll::send))
-        .with_state(opener)
+    /// Open a socket by long polling, or take its messages. Only the first request is admitted as a subscriber.
+    GET "/socket/longpoll" poll_channels = long_poll::receive, is unchecked for_programs;
+
+    /// Send the messages of a polling client
+    POST "/socket/longpoll" push_to_channels = long_poll::send, is unchecked for_programs, needs NoRight;
+}
+
+impl FromRef<Exchange> for Opener {
+    fn from_ref(exchange: &Exchange) -> Self {
+        let api = &exchange.connection.api;
+        Self {
+            node: api.node.clone(),
+            access: api.access.clone(),
+            poll_sessions: api.poll_sessions.clone(),
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -134,8 +128,8 @@ async fn open(
     State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
-    Extension(handover): Extension<Handover>,
-    Extension(peer): Extension<Transport>,
+    handover: Handover,
+    peer: Transport,
     upgrade: Result<Upgrade, &'static str>,
 ) -> Result<Response, HttpError> {
     params.check_version()?;

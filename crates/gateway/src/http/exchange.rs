@@ -1,0 +1,142 @@
+//! The way of every request to its handler: the guards, in their order.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{FromRef, FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, header};
+use axum::response::{IntoResponse, Response};
+use bellwether_delivery::{Handover, Refusal, Transport};
+
+use crate::api::Api;
+use crate::http::body::{self, Share};
+use crate::http::client::{self, Client};
+use crate::http::{admission, cors, forwarded};
+use crate::routes::{self, Authentication, Found};
+
+/// What the requests of one connection share.
+pub(crate) struct Connection {
+    pub(crate) api: Api,
+    pub(crate) transport: Transport,
+    pub(crate) handover: Handover,
+    /// For a connection beyond the limits: the number of idle connections that its listener allows.
+    pub(crate) beyond: Option<usize>,
+}
+
+/// What the guards have found out about a request. Handlers take their arguments from it.
+pub(crate) struct Exchange {
+    pub(crate) connection: Arc<Connection>,
+    /// The path of its route, with the names of the parameters.
+    pub(crate) path: &'static str,
+    /// `None` only for a route that needs no credentials, or checks them itself.
+    pub(crate) client: Option<Client>,
+    pub(crate) is_forwarded: bool,
+    pub(crate) share: Share,
+}
+
+/// Answers a request.
+pub(crate) async fn answer(connection: Arc<Connection>, request: Request) -> Response {
+    let is_head = request.method() == Method::HEAD;
+    let mut response = match connection.api.guard.check(&request, connection.transport) {
+        Err(refusal) => refusal.into_response(),
+        Ok(Some(origin)) if cors::is_preflight(&request) => cors::allow(origin, cors::preflight(&request)),
+        Ok(origin) => {
+            let response = admit(connection, request).await;
+            origin
+                .into_iter()
+                .fold(response, |response, origin| cors::allow(origin, response))
+        }
+    };
+    if is_head && let Some(bytes) = std::mem::take(response.body_mut()).size_hint().exact() {
+        response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
+    }
+    response
+}
+
+/// Answers a request that no foreign page has sent.
+async fn admit(connection: Arc<Connection>, mut request: Request) -> Response {
+    let (api, transport) = (&connection.api, connection.transport);
+    let found = routes::find(request.method(), request.uri());
+    let class = found.class;
+    let is_forwarded = forwarded::is_forwarded(request.headers(), transport, api.guard.is_on_loopback);
+    if is_forwarded && api.access.is_open() && class.authentication != Authentication::Optional {
+        api.access.note_forwarded();
+    }
+    if let Err(refusal) = admission::admit(&api.node, class, connection.beyond) {
+        return ([(header::CONNECTION, HeaderValue::from_static("close"))], refusal).into_response();
+    }
+    let (client, asks_for_token) = match client::authenticate(api, transport, class, &mut request) {
+        Ok(authenticated) => authenticated,
+        Err(refusal) => return refusal.into_response(),
+    };
+    let blocked = client::blocked(client.as_ref(), request.uri().path());
+    let exchange = Exchange {
+        connection: connection.clone(),
+        path: found.route.map_or("", |route| route.path),
+        client,
+        is_forwarded,
+        share: Share::default(),
+    };
+    let mut response = tokio::select! {
+        biased;
+        handled = handle(found, request, exchange) => handled.into_response(),
+        refusal = blocked => refusal.into_response(),
+    };
+    if asks_for_token {
+        let headers = response.headers_mut();
+        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    admission::count(&api.node, response).await
+}
+
+/// Calls the handler, with the body if the client may send one, once there is memory for the answer.
+async fn handle(found: Found, mut request: Request, mut exchange: Exchange) -> Result<Response, Refusal> {
+    let window = match found.class.authentication {
+        Authentication::Unchecked => 0,
+        _ => body::unpack(&mut request).await?,
+    };
+    let Some(route) = found.route else {
+        return Ok(found.refusal(&request));
+    };
+    match route.need {
+        Some(need) => need.check(exchange.client.as_ref())?,
+        None => *request.body_mut() = Body::empty(),
+    }
+    let api = &exchange.connection.api;
+    // The body counts until the request is answered.
+    let share = api.bodies.count(exchange.client.as_ref(), request.body_mut(), window);
+    let _reserved = match route.class.building_bytes {
+        0 => None,
+        bytes => Some(Box::pin(admission::reserve(&api.node, bytes)).await?),
+    };
+    exchange.share = share.clone();
+    Ok((route.handler)(request, exchange).await)
+}
+
+impl FromRef<Exchange> for Api {
+    fn from_ref(exchange: &Exchange) -> Self {
+        exchange.connection.api.clone()
+    }
+}
+
+/// Lets handlers take these parts of an exchange as arguments.
+macro_rules! arguments {
+    ($($argument:ty = |$exchange:ident| $value:expr;)+) => {$(
+        impl FromRequestParts<Exchange> for $argument {
+            type Rejection = Infallible;
+
+            async fn from_request_parts(_: &mut Parts, $exchange: &Exchange) -> Result<Self, Infallible> {
+                Ok($value)
+            }
+        }
+    )+};
+}
+
+arguments! {
+    Transport = |exchange| exchange.connection.transport;
+    Handover = |exchange| exchange.connection.handover.clone();
+    Share = |exchange| exchange.share.clone();
+    forwarded::Forwarded = |exchange| Self(exchange.is_forwarded);
+}
