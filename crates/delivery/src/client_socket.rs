@@ -117,7 +117,7 @@ impl<C: Carrier> ClientSocket<C> {
             let now = Instant::now();
             let ends = limits.iter().map(|limit| self.last_received + *limit);
             let next = ends.filter(|end| *end > now).fold(now + *first, Instant::min);
-            self.silence_timer.as_mut().reset(next);
+            self.silence_timer.as_mut().reset(self.place.tick_at(next));
         }
         self.last_received.elapsed()
     }

@@ -113,7 +113,7 @@ impl Connections {
                         self.wait_for_sessions().await;
                         let extra = self.is_full().then(|| self.extra.clone());
                         let serving = Box::pin(serve(client, extra.is_some()));
-                        let serving = Box::pin(Place::serve(self.node.client_memory().clone(), serving));
+                        let serving = Box::pin(Place::serve(self.node.client_memory().clone(), self.node.uptime(), serving));
                         let (place, may_join_node) = ((OPEN.clone(), extra), self.may_join_node);
                         self.tasks.spawn(async move {
                             serve_client(serving, may_join_node).await;
@@ -244,9 +244,14 @@ pub fn serve_without_socket<S: Future<Output = ()>, F: FnOnce() -> S>(
     node: &Node,
     serve: F,
 ) -> impl Future<Output = ()> + use<S, F> {
-    let (place, memory) = (OPEN.clone(), node.client_memory().clone());
+    let (place, node) = (OPEN.clone(), node.clone());
     async move {
-        Place::serve(memory, Box::pin(async { serve().await })).await;
+        Place::serve(
+            node.client_memory().clone(),
+            node.uptime(),
+            Box::pin(async { serve().await }),
+        )
+        .await;
         drop(place);
     }
 }

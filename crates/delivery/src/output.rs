@@ -447,6 +447,6 @@ mod tests {
                 assert_eq!(memory.output.used(), 0);
             }
         };
-        Place::serve(memory.clone(), Box::pin(test)).await;
+        Place::serve(memory.clone(), std::time::Duration::ZERO, Box::pin(test)).await;
     }
 }

@@ -9,8 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bellwether::{ClientMemory, ClientTask, MemoryPool, Reservation};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+/// With 10,000 idle clients, a tick has some 170 heartbeats, which take about 2 ms.
+const TICK: Duration = Duration::from_millis(250);
 /// While the pool is not ample, a connection writes as soon as it has rendered this much. It is admitted with that cost.
 pub(crate) const NARROW_BYTES: usize = 4 * 1024;
 /// Half of the time for which a client may stall while others wait for memory.
@@ -32,6 +34,8 @@ pub struct Place {
     is_blocked: AtomicBool,
     has_read: AtomicBool,
     is_given_up: AtomicBool,
+    /// When its node has started.
+    ticks_from: Option<Instant>,
 }
 
 impl Place {
@@ -41,10 +45,21 @@ impl Place {
         PLACE.try_with(Arc::clone).unwrap_or_else(|_| ELSEWHERE.clone())
     }
 
+    /// The first tick from `time` on. The timers of idle clients end at ticks, so that the thread wakes once for many of them.
+    pub fn tick_at(&self, time: Instant) -> Instant {
+        let past = (time - self.ticks_from.unwrap_or(time)).as_nanos() % TICK.as_nanos();
+        time + Duration::from_nanos_u128((TICK.as_nanos() - past) % TICK.as_nanos())
+    }
+
     /// Serves a connection until it ends, or has to make room.
-    pub(crate) async fn serve(memory: Arc<ClientMemory>, serving: Pin<Box<impl Future<Output = ()>>>) {
+    pub(crate) async fn serve(
+        memory: Arc<ClientMemory>,
+        uptime: Duration,
+        serving: Pin<Box<impl Future<Output = ()>>>,
+    ) {
         let this = Arc::new(Self {
             memory: memory.clone(),
+            ticks_from: Instant::now().checked_sub(uptime),
             ..Self::default()
         });
         let (mut serving, mut stall) = (pin!(PLACE.scope(this.clone(), serving)), Stall::default());
@@ -207,7 +222,7 @@ mod tests {
                 place.on_offered(false);
                 std::future::pending().await
             };
-            let serving = Place::serve(memory.clone(), Box::pin(stall));
+            let serving = Place::serve(memory.clone(), Duration::ZERO, Box::pin(stall));
             connections.spawn(async move {
                 serving.await;
                 nth
@@ -228,7 +243,7 @@ mod tests {
             let _waiting = tokio::time::timeout(STALL_STEP / 2, place.pool().reserve(100)).await;
             sleep(10 * STALL_STEP).await;
         };
-        Place::serve(memory.clone(), Box::pin(read)).await;
+        Place::serve(memory.clone(), Duration::ZERO, Box::pin(read)).await;
         assert_eq!(memory.closed.value(), 1);
     }
 
@@ -241,8 +256,20 @@ mod tests {
             place.on_offered(false);
             sleep(STALL_STEP / 10).await;
         };
-        Place::serve(memory.clone(), Box::pin(read)).await;
+        Place::serve(memory.clone(), Duration::ZERO, Box::pin(read)).await;
         let ended = std::iter::from_fn(|| connections.try_join_next()?.ok());
         assert_eq!((Vec::from_iter(ended), memory.closed.value()), (vec![0, 1, 2, 3, 4], 5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timers_end_at_the_ticks_of_their_node() {
+        let check = async {
+            let (place, now, ms) = (Place::current(), Instant::now(), Duration::from_millis);
+            assert_eq!(
+                [0, 150, 151].map(|later| place.tick_at(now + ms(later)) - now),
+                [150, 150, 400].map(ms)
+            );
+        };
+        Place::serve(Arc::default(), Duration::from_millis(100), Box::pin(check)).await;
     }
 }

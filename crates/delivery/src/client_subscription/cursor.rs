@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bellwether::subscriptions::{ResumeToken, StreamPosition};
 use bellwether::{Delivery, Node, Subscription};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use crate::place::Place;
 
 /// Interval at which the position of an idle subscription follows the feeds.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -27,7 +29,7 @@ impl Cursor {
     pub(super) fn new(position: StreamPosition) -> Self {
         Self {
             position,
-            timer: Box::pin(sleep(HEARTBEAT)),
+            timer: Box::pin(sleep_until(next_heartbeat())),
             is_unsent: false,
         }
     }
@@ -84,9 +86,13 @@ impl Cursor {
 
     /// Moves the position as far as the client has read.
     pub(super) fn follow(&mut self, all: &[Subscription], node: &Node) {
-        self.timer.as_mut().reset(Instant::now() + HEARTBEAT);
+        self.timer.as_mut().reset(next_heartbeat());
         for each in all {
             self.is_unsent |= self.position.follow(each, node.mesh());
         }
     }
+}
+
+fn next_heartbeat() -> Instant {
+    Place::current().tick_at(Instant::now() + HEARTBEAT)
 }

@@ -16,7 +16,7 @@ use bellwether_access::Caller;
 use bellwether_delivery::{Refusal, SessionWatch, Turn};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::http::client::Client;
 use crate::http::stream_format::StreamFormat;
@@ -62,6 +62,10 @@ pub(crate) struct Output {
 }
 
 impl Output {
+    fn next_heartbeat(&self) -> Instant {
+        self.chunk.place().tick_at(Instant::now() + HEARTBEAT)
+    }
+
     /// Ends the stream with an error as its last item.
     pub(crate) fn refuse(&mut self, refusal: &Refusal) {
         self.format.error(refusal, self.chunk.tail());
@@ -106,7 +110,7 @@ impl<I: Items> ItemStream<I> {
             out.chunk.tail().extend_from_slice(RETRY);
         }
         items.begin(&mut out);
-        let heartbeat = Box::pin(sleep(HEARTBEAT));
+        let heartbeat = Box::pin(sleep_until(out.next_heartbeat()));
         Self { items, out, heartbeat }
     }
 
@@ -127,11 +131,11 @@ impl<I: Items> ItemStream<I> {
             return Poll::Ready(None);
         }
         if !out.chunk.is_empty() {
-            heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
+            heartbeat.as_mut().reset(out.next_heartbeat());
         }
         while heartbeat.as_mut().poll(context).is_ready() {
             items.heartbeat(out);
-            heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
+            heartbeat.as_mut().reset(out.next_heartbeat());
         }
         if out.chunk.is_empty() {
             // Wakes the task if there are more items, but the turn is over.
