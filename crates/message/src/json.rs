@@ -103,9 +103,20 @@ impl<'a> MessageJson<'a> {
     /// Appends the payload with its comma and its key.
     #[doc(hidden)]
     pub fn write_payload(&self, content_type: &ContentType, out: &mut Vec<u8>) {
-        let mut json = JsonWriter(out);
-        match Payload::of(self.envelope.payload(), content_type) {
-            Payload::Json(value) => json.raw(r#","payload":"#).raw(&*value),
+        let (mut json, payload, (bit, notes)) =
+            (JsonWriter(out), self.envelope.payload(), self.envelope.verbatim_note());
+        // Only the first of many subscribers parses it.
+        if notes.load(Relaxed) & bit != 0 && !content_type.is_json_string() {
+            json.raw(r#","payload":"#).raw(payload.trim_ascii());
+            return;
+        }
+        match Payload::of(payload, content_type) {
+            Payload::Json(value) => {
+                if matches!(value, Cow::Borrowed(value) if !has_line_ends(value)) {
+                    notes.fetch_or(bit, Relaxed);
+                }
+                json.raw(r#","payload":"#).raw(&*value)
+            }
             Payload::Text(text) => json.raw(r#","payload":"#).string(text),
             Payload::Bytes(bytes) => json.raw(r#","payload_base64":"#).base64(bytes),
         };
