@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::header::{HOST, ORIGIN, REFERER, USER_AGENT};
-use axum::http::{HeaderMap, HeaderValue, Version};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Version};
 use bellwether_delivery::{Reason, Refusal, Transport};
 use tokio::sync::watch;
 
@@ -122,17 +122,19 @@ fn check_page(
 
 /// Whether a request without `Origin` has to be taken for one of a foreign page.
 fn may_be_foreign(headers: &HeaderMap, path: &str, is_own: impl Fn(&str) -> bool) -> bool {
-    let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let header = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let is_under = |beginnings: &[&str]| beginnings.iter().any(|beginning| path.starts_with(beginning));
-    match header("sec-fetch-site") {
+    match header(const { HeaderName::from_static("sec-fetch-site") }) {
         // `none`: a person has typed the address.
         Some("same-origin" | "none") => false,
-        Some(_) => header("sec-fetch-dest") != Some("document") || is_under(&API_PATHS),
+        Some(_) => {
+            header(const { HeaderName::from_static("sec-fetch-dest") }) != Some("document") || is_under(&API_PATHS)
+        }
         // Browsers mark requests only over TLS and to loopback. Otherwise a page can hide where it is from, but cannot
         // claim to be ours. All browsers have "Gecko" in their name; programs that begin with "Mozilla" do not.
         None => {
-            let is_browser = header(USER_AGENT.as_str()).is_some_and(|agent| agent.contains("Gecko"));
-            let page = header(REFERER.as_str()).map(|url| url.splitn(4, '/').take(3).collect::<Vec<_>>().join("/"));
+            let is_browser = header(USER_AGENT).is_some_and(|agent| agent.contains("Gecko"));
+            let page = header(REFERER).map(|url| url.splitn(4, '/').take(3).collect::<Vec<_>>().join("/"));
             is_browser && is_under(&TAKING_PATHS) && path != "/v1/subscribers" && !page.as_deref().is_some_and(is_own)
         }
     }

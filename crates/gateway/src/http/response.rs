@@ -20,9 +20,18 @@ pub(crate) fn incomplete_if(lacks_items: bool, mut response: Response) -> Respon
 
 pub(crate) fn json(value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
-        Ok(body) => ([(header::CONTENT_TYPE, "application/json")], body).into_response(),
+        Ok(body) => of_json(body),
         Err(err) => Refusal::new(Reason::Internal, format!("cannot serialize the answer: {err}")).into_response(),
     }
+}
+
+fn of_json(body: Vec<u8>) -> Response {
+    let mut response = Response::new(body.into());
+    (response.headers_mut()).insert(
+        header::CONTENT_TYPE,
+        const { HeaderValue::from_static("application/json") },
+    );
+    response
 }
 
 /// The answer to a request that has set a definition: 201 if that is new.
@@ -34,7 +43,7 @@ pub(crate) fn json_of_set(is_new: bool, value: &impl Serialize) -> Response {
 pub(crate) fn json_list<T>(items: impl IntoIterator<Item = T>, write: impl Fn(T, &mut Vec<u8>)) -> Response {
     let mut body = Vec::new();
     push_list(&mut body, items, write);
-    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+    of_json(body)
 }
 
 /// Appends a list to JSON.

@@ -45,9 +45,8 @@ pub(crate) enum EventDestination {
 
 /// Whether a request carries an event in its headers.
 pub(crate) fn is_in_headers(headers: &HeaderMap) -> bool {
-    ["ce-specversion", "ce-type", "ce-source", "ce-id"]
-        .into_iter()
-        .any(|name| headers.contains_key(name))
+    // Quicker than a search for each name, which would be parsed first.
+    (headers.keys()).any(|name| matches!(name.as_str(), "ce-specversion" | "ce-type" | "ce-source" | "ce-id"))
 }
 
 impl CloudEvent {

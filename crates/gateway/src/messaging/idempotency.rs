@@ -1,11 +1,11 @@
 //! The request header `Idempotency-Key`, as in the IETF draft of that name: a request that is repeated with the same
 //! key publishes nothing again.
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 
 use crate::messaging::cloud_event::unquoted;
 
-const HEADER: &str = "idempotency-key";
+const HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The line for routes that take the key only as a header.
 pub(crate) const KEY: &str = "
@@ -22,7 +22,7 @@ pub(crate) fn request_key(headers: &HeaderMap) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::{HeaderName, HeaderValue};
+    use axum::http::HeaderValue;
 
     use super::*;
 
@@ -30,7 +30,7 @@ mod tests {
     fn different_values_are_different_keys() {
         let key = |value: &[u8]| {
             let value = HeaderValue::from_bytes(value).unwrap();
-            request_key(&HeaderMap::from_iter([(HeaderName::from_static(HEADER), value)]))
+            request_key(&HeaderMap::from_iter([(HEADER, value)]))
         };
         for value in [&b"\"k 1\""[..], b"k 1"] {
             assert_eq!(key(value).as_deref(), Some("k 1"));

@@ -3,7 +3,7 @@
 //! A message with its own `traceparent` or `tracestate`, as a header or a CloudEvent attribute, keeps it. All other
 //! messages receive the context of the request. The values are passed on unchecked.
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use bellwether::{Headers, TRACEPARENT, TRACESTATE};
 
 /// The trace headers of a request; often none.
@@ -18,7 +18,7 @@ impl TraceContext {
     /// left out, so that a header added by an instrumented client never makes a publish fail.
     pub(crate) fn of(request: &HeaderMap) -> Self {
         let mut context = Self::default();
-        let mut parents = request.get_all(TRACEPARENT).iter();
+        let mut parents = request.get_all(const { HeaderName::from_static(TRACEPARENT) }).iter();
         if let (Some(parent), None) = (parents.next(), parents.next())
             && context.keep(TRACEPARENT, parent.as_bytes())
         {
