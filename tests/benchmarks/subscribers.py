@@ -30,6 +30,7 @@ AT_ONCE = 50
 # No protocol has these bytes outside a payload, so clients count messages without parsing them.
 MARK = b"@@@"
 PAYLOAD = json.dumps({"text": "x" * 100 + MARK.decode()})
+LARGE = json.dumps({"rows": [{"id": row, "name": f"item {row}", "price": row / 4, "tags": ["a", "b"]} for row in range(490)], "end": MARK.decode()})
 TEXT, BINARY, PING, PONG = 0x81, 0x82, 0x89, 0x8A
 
 
@@ -59,7 +60,7 @@ def settings(system: str, host: str, folder: str, most: int) -> str:
         load_module {NCHAN_MODULE}; daemon off; master_process off; pid {folder}/pid;
         events {{ worker_connections {most}; }}
         http {{
-            access_log off; {folders}
+            access_log off; keepalive_requests 1000000; client_body_buffer_size 1m; {folders}
             server {{
                 listen {host}:{HTTP_PORT} backlog=4096;
                 location ~ ^/v1/publish/events/(.+) {{ nchan_publisher; nchan_channel_id $1; }}
@@ -168,14 +169,38 @@ def read(clients: selectors.BaseSelector, protocol: str, seconds: float, message
     return arrived
 
 
+def post(payload: str) -> str:
+    head = "POST /v1/publish/events/common HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json"
+    return f"{head}\r\nContent-Length: {len(payload)}\r\n\r\n{payload}"
+
+
+def cost_of_posts(servers: Servers, protocol: str, payload: str, publishers: int, subscribers: int, rounds: int) -> float:
+    """The µs for each delivery of messages that are published by HTTP. Each publisher waits for its answer."""
+    with ExitStack() as stack:
+        readers = connect(stack, servers, protocol, range(subscribers))
+        writers = [stack.enter_context(socket.create_connection((servers.hosts[0], HTTP_PORT), 60)) for _ in range(publishers)]
+        began, request = servers.microseconds(), post(payload).encode()
+        for _ in range(rounds):
+            for writer in writers:
+                writer.sendall(request)
+            for writer in writers:
+                wait_for(writer, b"HTTP/1.1 2")
+            for reader in readers:
+                received, end = b"", time.monotonic() + 30
+                while received.count(MARK) < publishers:
+                    if time.monotonic() > end:
+                        raise SystemExit(f"{servers.system} has not delivered all messages")
+                    received += reader.recv(1 << 20)
+        return (servers.microseconds() - began) / (rounds * publishers * subscribers)
+
+
 def costs_of_crowd(servers: Servers, protocol: str, options: argparse.Namespace) -> list[float]:
     """For each client: a delivery and its connecting in µs, and its memory in KiB. Then the percent of a core for all while idle."""
     count, users = options.clients, range(options.clients)
     if servers.system == NATS:
         port, greeting, message = NATS_PORT, 'CONNECT {"verbose":false}\r\n', f"PUB events.common {len(PAYLOAD)}\r\n{PAYLOAD}\r\n"
     else:
-        head = "POST /v1/publish/events/common HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json"
-        port, greeting, message = HTTP_PORT, "", f"{head}\r\nContent-Length: {len(PAYLOAD)}\r\n\r\n{PAYLOAD}"
+        port, greeting, message = HTTP_PORT, "", post(PAYLOAD)
     with ExitStack() as stack, selectors.DefaultSelector() as clients:
         memory, began = servers.resident_kib(), servers.microseconds()
         for first in users[::AT_ONCE]:
@@ -248,6 +273,17 @@ def main() -> None:
             with started(options.program, system, count, options.topics) as servers:
                 costs[system] = costs_of_topics(servers, options.topics)
         print_costs(where, costs, 2)
+    print_header("published by HTTP", "system", "a delivery, µs")
+    for name, protocol, scene in (
+        ("16 publishers, one subscriber", "SSE", (PAYLOAD, 16, 1, 1500)),
+        ("32 KiB of JSON for 100 WebSockets", "WebSocket", (LARGE, 1, 100, 100)),
+        ("32 KiB of JSON for 100 by SSE", "SSE", (LARGE, 1, 100, 100)),
+    ):
+        costs = {}
+        for system in (OURS, NCHAN):
+            with started(options.program, system, 1, 1000) as servers:
+                costs[system] = [cost_of_posts(servers, protocol, *scene)]
+        print_costs(name, costs, 1)
 
 
 if __name__ == "__main__":
