@@ -10,6 +10,7 @@
 
 mod client;
 mod endpoints;
+mod evidence;
 mod keys;
 mod network;
 mod on_call;
@@ -28,6 +29,8 @@ mod webhook;
 
 pub use self::endpoints::{ChangeError, Endpoints};
 pub use self::network::{Connection, HostNetwork, Network, Pending, Stream};
+#[doc(hidden)]
+pub use self::rules::quote::{Evidence, Logged};
 pub use self::rules::told::Notification;
 pub use self::settings::Settings;
 pub use self::trial::Tested;

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use self::comparison::Comparison;
 pub(crate) use self::heartbeat::Heartbeat;
-pub(crate) use self::holding::open_keys;
+pub(crate) use self::holding::{living, open_keys};
 use self::overdue::Overdue;
 use self::quotes::Quotes;
 pub(crate) use self::standby::Standby;
@@ -37,6 +37,7 @@ use crate::rules::flapping::Flapping;
 use crate::rules::incident::Notice;
 use crate::rules::notice::{Rate, Request};
 use crate::rules::pace::Next;
+use crate::rules::returns::Returns;
 use crate::rules::{EndpointName, Kind, notice, turn};
 use crate::sending::{Sending, Subject};
 use crate::shared::Served;
@@ -52,6 +53,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) flapping: Mutex<Flapping>,
+    pub(crate) returns: Mutex<Returns>,
     /// When each service has last called a notice of this node invalid, and with which settings.
     refused: Mutex<BTreeMap<EndpointName, (Routed, Instant)>>,
 }
@@ -180,6 +182,12 @@ impl OnCall {
             sent = sending.send_now(subject, request) => sent,
             () = relieved => return None,
         };
+        if !has_connected.load(Ordering::Relaxed) {
+            self.memory
+                .returns
+                .lock()
+                .on_no_connection(sending.node.id(), sending.node.uptime());
+        }
         self.clock = sent.date.map(|date| (date, Instant::now())).or(self.clock);
         // Alertmanager accepts an alert whose end has passed by its clock, and calls nobody.
         let is_mistimed =

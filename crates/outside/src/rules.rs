@@ -27,6 +27,7 @@ pub mod pace;
 pub(crate) mod quote;
 pub mod received;
 pub(crate) mod remembered;
+pub(crate) mod returns;
 pub(crate) mod sequel;
 pub mod signature;
 pub(crate) mod told;

@@ -80,6 +80,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
                 if inner.assignments().values().any(|known| known.routed.endpoint.kind.is_on_call()) {
                     let open = on_call::open_keys(&inner.node);
                     inner.memory.flapping.lock().on_open(open, inner.node.uptime());
+                    inner.memory.returns.lock().on_living(on_call::living(&inner.node), inner.node.uptime());
                 }
                 problems.check_paging(&inner);
             }

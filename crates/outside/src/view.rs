@@ -52,6 +52,9 @@ pub struct EndpointView {
     pub waiting: u64,
     /// When the oldest of them was published.
     pub oldest: Option<Timestamp>,
+    /// Whether a page is due that this on-call service has not accepted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub page_waits: bool,
 }
 
 impl EndpointView {
@@ -96,6 +99,7 @@ impl EndpointView {
             failures: health.failures,
             waiting: metrics.pending + metrics.unacknowledged,
             oldest: metrics.oldest,
+            page_waits: false,
             name,
         }
     }

@@ -72,7 +72,8 @@ table! {
     /// A second node tries to join with the name of a member.
     DuplicateNodeId = "duplicate_node_id": Row::new(Condition, Member, Error, "address")
         .doctor(Check::Names, Level::Critical, "the second node with a name cannot join the mesh, and ends")
-        .remedy("the-alert-duplicate_node_id", "stop the second node, or give it another name");
+        .remedy("the-alert-duplicate_node_id",
+            "stop the second node, or give it another name; if it replaces the first, `bellwether forget NODE` lets it in once that is gone");
     /// Running nodes have no link with each other.
     LinkMissing = "link_missing": Row::new(Condition, Mesh, Critical, "nodes").after_seconds(10)
         .explained_by(&[Kind::NodeCutOff])
@@ -126,7 +127,7 @@ table! {
             "that node stores nothing; its streams go to other voters, and streams without voters refuse appends")
         .prometheus(&["DiskFails"])
         .remedy("bellwetherdiskfails",
-            "check the disk (`df -h`, `dmesg`, `smartctl`); the node tries it again every five seconds");
+            "make room if the disk is full (`df -h`), or else look for its errors (`dmesg`); the node tries it again every five seconds");
     /// Writes to the data directory take seconds.
     DiskSlow = "disk_slow": Row::new(Condition, OwnNode, Warning, "node")
         .doctor(Check::Disks, Level::Warning,
@@ -201,9 +202,7 @@ table! {
     /// A service is unhealthy or silent.
     ServiceHealthFailure = "service_health_failure": Row::new(Condition, Client, Error, "status").after_seconds(30)
         .doctor(Check::Services, Level::Warning, "it has reported so, has stopped to report, or its check fails")
-        .remedy("the-alert-service_health_failure",
-            "read its logs with `bellwether logs --host=HOST --service=UNIT -n 50`; if it is gone for good, remove its check, \
-             or if it has none, run `bellwether services NAME --forget`");
+        .remedy("the-alert-service_health_failure", "read its logs with `bellwether logs --host=HOST --service=UNIT -n 50`");
     /// A service works, but not well, or its check exits with 1.
     ServiceDegraded = "service_degraded": Row::new(Condition, Client, Warning, "grace_ms").after_seconds(30)
         .doctor(Check::Services, Level::Warning, "it has reported so, or its check has")

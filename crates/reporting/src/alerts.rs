@@ -39,7 +39,7 @@ use crate::integration::PublishTypedError;
 pub use crate::rules::alert_book::named;
 use crate::rules::common_cause::mark_followers;
 #[doc(hidden)]
-pub use crate::rules::common_cause::{COMMON_CAUSE, common_cause, precedence};
+pub use crate::rules::common_cause::{COMMON_CAUSE, common_cause, full_pool, precedence};
 #[doc(hidden)]
 pub use crate::rules::paging::{Paging, Verdict};
 #[doc(hidden)]

@@ -48,7 +48,8 @@ list_routes! {
     ///   defined_in: 'file'|'api', address: text (https://billing.example.com)|null, settings: object|null,
     ///   state: 'active'|'paused'|'disabled'|'unserved', until last_success failing_since oldest: time|null,
     ///   reason sender changed_by: text|null, nodes: text[], failures: {at: time, reason message: text, tries: count}[],
-    ///   waiting: count, earlier_nodes: text[], takes: {severity: text, route: Selector}|null, warning?: text}
+    ///   waiting: count, earlier_nodes: text[], takes: {severity: text, route: Selector}|null, warning?: text,
+    ///   page_waits?: boolean}
     GET "/v1/endpoints" endpoints = list, errors BadQuery;
 
     /// One endpoint

@@ -118,6 +118,8 @@ pub struct ListedEndpoint {
     pub reason: Option<String>,
     #[serde(default)]
     pub waiting: u64,
+    #[serde(default)]
+    pub page_waits: bool,
     pub kind: Option<String>,
     pub takes: Option<AlertFilter>,
     #[serde(default)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bellwether_message::Severity;
 use bellwether_problems::{Kind, Problem};
+use bellwether_reporting::alerts::{COMMON_CAUSE, full_pool};
 use bellwether_store::DiskTrouble;
 use bellwether_streams::StreamName;
 use serde_json::json;
@@ -122,6 +123,7 @@ impl DiskAlerts {
         let stuck = self.stuck_streams(node);
         let is_failing = stops_writes || !stuck.is_empty();
         let is_slow = trouble.is_some() && !is_failing;
+        let cause = (trouble == Some(DiskTrouble::Full)).then(|| json!({COMMON_CAUSE: full_pool(None, own)}));
         let words = node.disk_words(trouble).unwrap_or_default();
         let problem = |kind, words| Problem::new(kind, own, words).context(json!({"node": own}));
         let failing = is_failing.then(|| match named(&stuck) {
@@ -131,6 +133,7 @@ impl DiskAlerts {
             }
             None => problem(Kind::DiskFailing, format!("the disk of {own} {words}")),
         });
+        let failing = failing.map(|problem| cause.into_iter().fold(problem, Problem::context));
         // A node that could not write at its restart has not seen its disk work until a probe succeeds.
         let works = node
             .messaging()

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use super::{ChangeError, Endpoints};
 use crate::rules::health::Switch;
+use crate::rules::waiting::Waiting;
 use crate::rules::{EndpointName, endpoint_of};
 use crate::view::EndpointView;
 use crate::{keys, webhook};
@@ -54,6 +55,8 @@ impl Endpoints {
             let metrics = metrics.remove(name.as_str()).unwrap_or_default();
             let definition = inner.shared.changed_by(&keys::definition(&name));
             let mut view = EndpointView {
+                page_waits: (inner.shared.get::<Waiting>(&keys::waiting(&name)))
+                    .is_some_and(|waiting| waiting.page.is_some()),
                 earlier_nodes: earlier.remove(&name).unwrap_or_default(),
                 sender: inner.shared.sender(&name, &nodes),
                 changed_by: definition.filter(|_| defined_in == "api"),

@@ -115,9 +115,7 @@ impl Comparison {
             .chain(difference.updates.values())
             .chain(of_lost);
         self.unsettled = unsettled.map(|incident| incident.key.clone()).collect();
-        let waiting = self
-            .holding
-            .waiting(sending, &memory.flapping.lock(), &mut due, &self.known);
+        let waiting = self.holding.waiting(sending, memory, &mut due, &self.known);
         self.delay_doubted(sending, &mut due);
         due.retain(|notice| !waiting.contains(&notice.incident.id));
         let updates = self.updates.ready(difference.updates, now);

@@ -1,17 +1,18 @@
-//! Notices that wait on purpose: the page about a loss that may be a short drop, and the end of an incident whose alert keeps
-//! coming back, or whose successor has not opened yet.
+//! Notices that wait on purpose: the page about a loss that may be a short drop, the page about a service on a host that has just
+//! returned, and the end of an incident whose alert keeps coming back, or whose successor has not opened yet.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::alerts::{AlertState, AlertView};
-use bellwether::{Node, NodeId};
+use bellwether::{Node, NodeId, Timestamp};
 use bellwether_mesh::{Life, Mesh};
 use bellwether_problems::{About, Check, Kind};
 
+use super::Memory;
 use crate::rules::Kind as EndpointKind;
-use crate::rules::flapping::{Flapping, MAX_LATE};
+use crate::rules::flapping::MAX_LATE;
 use crate::rules::incident::{Event, Incident, Notice, is_about_lost_nodes};
 use crate::rules::sequel::{Sequel, Trouble, is_absence, kind_in, sequel};
 use crate::sending::Sending;
@@ -30,6 +31,8 @@ pub(super) struct Holding(BTreeMap<String, End>);
 #[derive(Debug)]
 struct End {
     due_since: Duration,
+    /// The same by the wall clock.
+    at: Timestamp,
     /// The keys of the alerts for which the incident has paged, and that have outlasted its alert.
     consequences: BTreeSet<String>,
 }
@@ -40,7 +43,7 @@ impl Holding {
     pub(super) fn waiting(
         &mut self,
         sending: &Sending,
-        flapping: &Flapping,
+        memory: &Memory,
         due: &mut [Notice],
         known: &[Incident],
     ) -> BTreeSet<String> {
@@ -51,7 +54,18 @@ impl Holding {
                 .filter(move |notice| notice.event == event)
                 .map(|notice| &notice.incident)
         };
-        let is_early = |new: &&Incident| !flapping.was_open_for(&new.key, delay(node, new), now);
+        let (flapping, mut returns) = (memory.flapping.lock(), memory.returns.lock());
+        // An alert of a host may arrive before the next regular look at the members.
+        returns.on_living(living(node), now);
+        let is_unchecked = |new: &Incident| {
+            let (age, hosts) = (node.timestamp().since(new.raised_at), new.failing_nodes());
+            matches!(
+                kind_in(&new.key),
+                Some(Kind::ServiceHealthFailure | Kind::ServiceDegraded)
+            ) && known.iter().all(|told| told.id != new.id)
+                && hosts.iter().all(|host| returns.has_yet_to_check(host, age, now))
+        };
+        let is_early = |new: &&Incident| !flapping.was_open_for(&new.key, delay(node, new), now) || is_unchecked(new);
         let mut waiting = BTreeSet::from_iter(with(Event::Trigger).filter(is_early).map(|new| new.id.clone()));
         let opening = BTreeSet::from_iter(with(Event::Trigger).map(|new| &new.key));
         let ending = BTreeSet::from_iter(with(Event::Resolve).map(|old| &old.id));
@@ -63,6 +77,7 @@ impl Holding {
         for old in with(Event::Resolve) {
             let end = before.remove(&old.id).unwrap_or(End {
                 due_since: now,
+                at: node.timestamp(),
                 consequences: BTreeSet::new(),
             });
             let end = self.0.entry(old.id.clone()).or_insert(end);
@@ -103,6 +118,10 @@ impl Holding {
         drop(staying);
         for Notice { incident, .. } in due.iter_mut().filter(|notice| notice.event == Event::Resolve) {
             incident.set_sequel(sequels.remove(&incident.id).flatten());
+            self.0
+                .get(&incident.id)
+                .into_iter()
+                .for_each(|end| incident.set_ended_at(end.at));
         }
         waiting
     }
@@ -121,6 +140,10 @@ pub(crate) fn open_keys(node: &Node) -> BTreeSet<String> {
         .iter()
         .filter(|(key, _, cause)| cause.is_none() && (!is_about_lost_nodes(key) || has_members(key)));
     paging.map(|(key, ..)| key.clone()).collect()
+}
+
+pub(crate) fn living(node: &Node) -> BTreeSet<NodeId> {
+    node.living().iter().map(|(member, _)| member.clone()).collect()
 }
 
 /// How long the alert of a new incident must have been open.

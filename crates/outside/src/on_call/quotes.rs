@@ -9,29 +9,22 @@ use std::time::Duration;
 
 use bellwether::access::{Access, Credentials};
 use bellwether::alerts::Level;
-use bellwether::catalogue::log_record::LogRecord;
-use bellwether::subscriptions::{Query, Search, SubscribeOptions};
-use bellwether::{Delivery, Instance, Node, NodeId, Pattern, ReplayFrom};
-use bellwether_message::Severity;
+use bellwether::{Node, NodeId};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::rules::Kind;
 use crate::rules::incident::{Event, Incident, Notice};
-use crate::rules::quote::{Evidence, Logged};
+use crate::rules::quote::{Evidence, Logged, for_page};
 use crate::sending::Sending;
 
 /// A page goes out without a quote if its lines are not found within this time.
 const FOUND_WITHIN: Duration = Duration::from_millis(1750);
 /// The least time for a page that may have become due during the wait for other pages. In all, it waits up to two seconds.
 const AT_LEAST: Duration = Duration::from_millis(250);
-/// Searches of one endpoint that run at once. Further searches wait, and that counts towards [`FOUND_WITHIN`].
+/// Pages of one endpoint whose lines are searched for at once. Further pages wait, and that counts towards [`FOUND_WITHIN`].
 const SEARCHES_AT_ONCE: usize = 8;
-/// The last errors that a search takes. The journal has a record for each line of a traceback.
-const ERROR_RECORDS: u32 = 256;
-/// The last records of any level that a search takes, for the last words of a program.
-const LAST_RECORDS: u32 = 16;
 
 /// The lines of a quote; `None` while the search runs.
 type Found = watch::Receiver<Option<Vec<String>>>;
@@ -107,16 +100,22 @@ impl Quotes {
         if !sending.routed.quotes_logs || !has_quote {
             return None;
         }
-        let evidence = Evidence::of(incident)?;
+        let evidence = evidence_of(incident)?;
         let purpose = (incident.level(), evidence.host.clone());
         if let Some((_, found)) = self.of_incidents.get(&incident.id).filter(|(of, _)| *of == purpose) {
             return Some(found.clone());
         }
         let (result, found) = watch::channel(None);
         let deadline = Instant::now() + FOUND_WITHIN.saturating_sub(self.waited).max(AT_LEAST);
-        let finding = find(sending.node.clone(), evidence, self.permits.clone(), deadline);
-        self.searches
-            .spawn(async move { drop(result.send_replace(Some(finding.await))) });
+        let (node, permits, is_one_of_several) = (
+            sending.node.clone(),
+            self.permits.clone(),
+            incident.failing_nodes().len() > 1,
+        );
+        self.searches.spawn(async move {
+            let quote = find(&node, &evidence, &permits, deadline).await.unwrap_or_default();
+            result.send_replace(Some(for_page(&quote, is_one_of_several.then_some(&evidence.host))));
+        });
         self.of_incidents.insert(incident.id.clone(), (purpose, found.clone()));
         Some(found)
     }
@@ -133,52 +132,16 @@ fn is_repeated(sending: &Sending) -> bool {
     sending.routed.endpoint.kind == Kind::Alertmanager
 }
 
-/// The lines to quote, of the records that are found until the `deadline`.
-async fn find(node: Node, evidence: Evidence, permits: Arc<Semaphore>, deadline: Instant) -> Vec<String> {
-    let (mut errors, mut last) = (None, None);
-    let searching = async {
-        let _permit = permits.acquire().await;
-        errors = Box::pin(search(&node, &evidence, Some(Severity::Error), ERROR_RECORDS)).await;
-        if evidence.may_be_last_words() {
-            last = Box::pin(search(&node, &evidence, None, LAST_RECORDS)).await;
-        }
-    };
-    if timeout_at(deadline, searching).await.is_err() {
-        tracing::debug!(host = %evidence.host, "the logs for a page were not found in time");
-    }
-    evidence.quote(&errors.unwrap_or_default(), &last.unwrap_or_default())
+/// `None` if logs do not show the cause of an incident.
+fn evidence_of(incident: &Incident) -> Option<Evidence> {
+    let lead = incident.lead();
+    Evidence::of(&incident.key, lead.host.parse().ok()?, &lead.details, lead.failed_at).filter(Evidence::shows_cause)
 }
 
-/// The `last` records that may be the evidence, from this `severity` on, oldest first.
-async fn search(node: &Node, evidence: &Evidence, severity: Option<Severity>, last: u32) -> Option<Vec<Logged>> {
-    let search = Search {
-        query: Query {
-            services: evidence.services.clone(),
-            since: Some(evidence.since.as_millis()),
-            until: Some(i64::MAX),
-            last: Some(last),
-            by_own_time: true,
-            skips_summaries: true,
-            ..Query::default()
-        },
-        hosts: [evidence.host.clone()].into(),
-        ..Search::default()
-    };
-    let mut options = SubscribeOptions::default();
-    (options.from, options.severity, options.reads_history) = (ReplayFrom::Time(evidence.since), severity, true);
+/// The quote, from the records that are found until the `deadline`.
+async fn find(node: &Node, evidence: &Evidence, permits: &Semaphore, deadline: Instant) -> Option<Vec<Logged>> {
+    let _permit = timeout_at(deadline, permits.acquire()).await.ok()?;
     // The rights were checked when the endpoint was defined.
     let caller = Access::open().authenticate(Credentials::Anonymous, node.timestamp());
-    let (all, search) = (Pattern::new("*").ok()?, Some((search, caller.ok()?)));
-    let opened = node.subscribe_without_report(Instance::Logging, [all], options, search, None);
-    let (mut subscription, mut found) = (opened.await.ok()?, Vec::new());
-    loop {
-        match subscription.next().await {
-            Some(Delivery::Message(message)) => {
-                let record = LogRecord::read(message.topic(), message.payload());
-                found.push(Logged::new(record, message.timestamp()));
-            }
-            Some(Delivery::Live(_)) | None => return Some(found),
-            Some(_) => {}
-        }
-    }
+    Some(evidence.find(node, &caller.ok()?, None, deadline).await)
 }

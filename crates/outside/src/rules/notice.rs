@@ -18,7 +18,7 @@ use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
 pub(crate) use self::alertmanager::add_labels;
 use self::chat::{Row, SLACK};
 pub(crate) use self::mail::id_of;
-pub(crate) use self::page::{one_line, own_kind};
+pub(crate) use self::page::one_line;
 pub(crate) use self::story::with_stories;
 use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::pace::Outcome;

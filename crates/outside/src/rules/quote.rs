@@ -1,19 +1,27 @@
-//! The lines of logs that a page quotes: where to look for them, and which of the records that were found show the cause.
+//! The lines of logs that show the cause of an alert, for its page and for the dashboard. A wrong cause is worse than none.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether::catalogue::log_record::{LogRecord, UNKNOWN_SERVICE};
-use bellwether_message::{NodeId, Timestamp};
+use bellwether_message::{NodeId, Severity, Timestamp};
 use bellwether_problems::Kind;
 use bellwether_problems::remedy::LOG_ERRORS;
 use bellwether_text::shortened;
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Map, Value};
 
-use crate::rules::incident::Incident;
-use crate::rules::notice::{one_line, own_kind};
+use crate::rules::notice::one_line;
+use crate::rules::sequel::kind_in;
 
-/// Records from this time before the alert on count.
+/// For a threshold and for a host, records from this time before the alert on count.
 const BEFORE_ALERT: Duration = Duration::from_mins(15);
+/// The usual time in which a node notices a failure. The grace period begins then.
+const NOTICED_WITHIN: Duration = Duration::from_mins(1);
+/// Parts of the kernel's lines about a process that it has killed.
+const KILLS: [&str; 2] = ["Killed process", "segfault at"];
+/// The results by which systemd says why a process was killed.
+const REASONS: [&str; 3] = ["result 'oom-kill'", "result 'watchdog'", "result 'timeout'"];
 /// A line within this time before the failed exit of its program may explain that exit.
 const BEFORE_EXIT: Duration = Duration::from_secs(5);
 /// The journal may give that line a later time than the exit. systemd restarts a program after 100 ms by default.
@@ -37,104 +45,180 @@ const BOILERPLATE: [&str; 7] = [
     "[signal ",
 ];
 
-/// Where the cause of an incident may be logged.
+/// Where the cause of an alert may be logged.
 #[derive(Debug)]
-pub(crate) struct Evidence {
+pub struct Evidence {
     pub(crate) host: NodeId,
     /// Empty for all services of the host.
     pub(crate) services: Vec<String>,
+    /// About when the service was last well.
     pub(crate) since: Timestamp,
-    source: Source,
-    /// Whether the notice names other hosts, too, so that the quote has to name its host.
-    is_one_of_several: bool,
+    pub(crate) source: Source,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+pub(crate) enum Source {
     /// `bellwether run` has logged the end of its standard error as one record.
     Job,
     /// A unit, or a service whose check fails.
     Service,
     /// A threshold on the number of logged errors.
     Threshold,
+    /// A host that is down.
+    Host,
 }
 
-/// A record that a search has found.
-#[derive(Debug)]
-pub(crate) struct Logged {
+/// The records that the searches have found, each list with the oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// The last errors, and for a service also its warnings.
+    pub(crate) severe: Vec<Logged>,
+    /// The last records of any level.
+    pub(crate) last: Vec<Logged>,
+    /// The errors and warnings from the time when the service was well. `None` if they are not known.
+    pub(crate) routine: Option<Vec<Logged>>,
+    /// The kernel's records that name the service.
+    pub(crate) of_kernel: Vec<Logged>,
+}
+
+/// A record of a log, or an error with all its records. In a quote, it has only its telling lines.
+#[derive(Debug, Clone, Serialize)]
+pub struct Logged {
+    #[serde(rename = "time")]
     at: Timestamp,
+    level: Option<Severity>,
     program: Option<String>,
+    #[serde(skip)]
     continues: bool,
     text: String,
 }
 
 impl Evidence {
-    /// `None` if logs do not explain an alert of this kind.
-    pub(crate) fn of(incident: &Incident) -> Option<Self> {
-        let (lead, hosts) = (incident.lead(), incident.failing_nodes().len());
-        let text = |name: &str| lead.details.get(name).and_then(Value::as_str);
+    /// For the alert with this key, which has these `details` at a host. `None` if logs do not explain such an alert.
+    pub fn of(key: &str, host: NodeId, details: &Map<String, Value>, failed_at: Timestamp) -> Option<Self> {
+        let text = |name: &str| details.get(name).and_then(Value::as_str);
         // In a search, `*` would select other services, too.
-        let named = |name: &str| (!name.contains('*')).then(|| vec![name.to_owned()]);
-        let (source, services) = match (own_kind(incident)?, text("output").unwrap_or_default()) {
-            (Kind::UnitFailing, _) => (Source::Service, named(text("unit")?)?),
-            (Kind::ServiceHealthFailure | Kind::ServiceDegraded, output) => {
-                let mut services = named(text("service")?)?;
+        let named = |name: &str| (!name.is_empty() && !name.contains('*')).then(|| vec![name.to_owned()]);
+        let (source, services) = match kind_in(key) {
+            Some(Kind::UnitFailing) => (Source::Service, named(text("unit")?)?),
+            Some(Kind::ServiceHealthFailure | Kind::ServiceDegraded) | None => {
+                let (mut services, output) = (named(text("service")?)?, text("output").unwrap_or_default());
                 // The check of a unit may have another name than the unit, with which its output begins.
                 let unit = output.split(' ').next().filter(|_| output.contains("`journalctl -u "));
                 services.extend(unit.and_then(named).into_iter().flatten());
-                let is_job = lead.details.contains_key("exit_code");
+                let is_job = details.contains_key("exit_code");
                 (if is_job { Source::Job } else { Source::Service }, services)
             }
-            (Kind::MetricCritical | Kind::MetricWarning, _) if text("metric_name")? == LOG_ERRORS => {
-                let series = lead.details.get("series")?.as_array()?;
+            Some(Kind::MetricCritical | Kind::MetricWarning) if text("metric_name")? == LOG_ERRORS => {
+                let series = details.get("series")?.as_array()?;
                 (Source::Threshold, series.iter().filter_map(counted_service).collect())
             }
-            _ => return None,
+            Some(Kind::MetricCritical | Kind::MetricWarning) => (Source::Service, named(text("of")?)?),
+            Some(Kind::NodeFailure) => (Source::Host, Vec::new()),
+            Some(_) => return None,
+        };
+        let grace = details
+            .get("grace_ms")
+            .and_then(Value::as_u64)
+            .map(Duration::from_millis);
+        let before = match source {
+            Source::Service => grace.unwrap_or(Kind::ServiceHealthFailure.row().delay) + NOTICED_WITHIN,
+            Source::Job => NOTICED_WITHIN,
+            Source::Threshold | Source::Host => BEFORE_ALERT,
         };
         Some(Self {
-            host: NodeId::new(&lead.host).ok()?,
+            host,
             services,
-            since: lead.failed_at.before(BEFORE_ALERT),
+            since: failed_at.before(before),
             source,
-            is_one_of_several: hosts > 1,
         })
     }
 
-    /// Whether the cause may be a line without a level, which a program has printed before its exit.
-    pub(crate) fn may_be_last_words(&self) -> bool {
-        self.source == Source::Service
+    /// False for the last words of a host, which may have nothing to do with its loss.
+    pub fn shows_cause(&self) -> bool {
+        self.source != Source::Host
     }
 
-    /// The lines for the page, given the last `errors` and the `last` records of any level, each with the oldest first.
-    pub(crate) fn quote(&self, errors: &[Logged], last: &[Logged]) -> Vec<String> {
-        // systemd only says that the unit has failed, which the page says already.
-        let counts = |record: &&Logged| self.source == Source::Threshold || !record.is_of_systemd();
-        let newest = errors.iter().rfind(counts);
-        let words = last_words(last).filter(|words| newest.is_none_or(|error| error.at.after(BEFORE_EXIT) < words.at));
-        let Some(end) = words.or(newest) else { return Vec::new() };
-        let mut records = Vec::new();
-        if words.is_none() {
-            records.extend(errors.iter().rev().filter(|record| record.program == end.program));
-            let beginning = records.iter().position(|record| !record.continues);
-            records.truncate(beginning.map_or(usize::MAX, |index| index + 1));
-        }
-        records.extend(words);
-        let lines = Vec::from_iter(records.iter().rev().flat_map(|record| record.text.lines()));
-        let time = end.at.to_string();
-        let minute = time
-            .get("2026-01-31T".len().."2026-01-31T23:59".len())
-            .unwrap_or_default();
-        let label = match self.is_one_of_several {
-            true => format!("Log of {} at {minute}", self.host),
-            false => format!("Log at {minute}"),
+    /// The quote, oldest first. It is empty if no record shows a cause.
+    pub(crate) fn choose(&self, found: &Found) -> Vec<Logged> {
+        let (severe, last) = (joined(&found.severe), joined(&found.last));
+        let chosen = match self.source {
+            Source::Host => Vec::from_iter(last.iter().skip(last.len().saturating_sub(LINES))),
+            Source::Job | Source::Threshold => Vec::from_iter(severe.last()),
+            Source::Service => {
+                let routine = found.routine.as_deref().map(joined);
+                let routine = routine
+                    .as_ref()
+                    .map(|all| BTreeSet::from_iter(all.iter().map(Logged::words)));
+                let is_new = |record: &&Logged| {
+                    let words = record.words();
+                    let is_routine = |known: &BTreeSet<_>| known.iter().any(|known| is_same_kind(known, &words));
+                    !record.is_of_systemd() && routine.as_ref().is_some_and(|known| !is_routine(known))
+                };
+                of_service(&Vec::from_iter(severe.iter().filter(is_new)), &last, &found.of_kernel)
+            }
         };
-        let quoted = |line: &str| {
-            let kept = shortened(line, LINE_BYTES);
-            let rest = if kept.len() < line.len() { "…" } else { "" };
-            format!("{label}: {}{rest}", one_line(kept))
-        };
-        telling(&lines, self.source).into_iter().map(quoted).collect()
+        Vec::from_iter(chosen.into_iter().map(|record| record.quoted(self.source)))
     }
+}
+
+/// Chooses among the `new` errors and warnings of a service, and what tells how its program has ended. The later of these counts.
+fn of_service<'a>(new: &[&'a Logged], last: &'a [Logged], of_kernel: &'a [Logged]) -> Vec<&'a Logged> {
+    let of_systemd = |is_meant: &dyn Fn(&str) -> bool| last.iter().rfind(|it| it.is_of_systemd() && is_meant(&it.text));
+    // A restart by systemd has no "Stopping", and one by a person has a later "Started".
+    let change = of_systemd(&|text| text.starts_with("Stopping ") || text.starts_with("Start"));
+    if change.is_some_and(|change| change.text.starts_with("Stopping ")) {
+        return Vec::from_iter(of_systemd(&|text| text.starts_with("Stopp")));
+    }
+    let is_error = |record: &&&Logged| record.level >= Some(Severity::Error);
+    let newest = new.iter().rfind(is_error).or(new.last()).copied();
+    let is_kill = |record: &&Logged| KILLS.iter().any(|words| record.text.contains(words));
+    let end = of_systemd(&|text| text.contains("process exited, code=")).or(of_kernel.iter().rfind(is_kill));
+    let Some(end) = end.filter(|end| newest.is_none_or(|newest| newest.at <= end.at.after(AFTER_EXIT))) else {
+        return Vec::from_iter(newest);
+    };
+    let is_before = |record: &&Logged| record.at <= end.at.after(AFTER_EXIT) && end.at.since(record.at) < BEFORE_EXIT;
+    let error = newest.filter(|newest| is_error(&newest) && is_before(newest));
+    if end.text.contains("code=exited") {
+        // Many programs give their last words no level.
+        let last_words = || last.iter().filter(|record| !record.is_of_systemd()).rfind(is_before);
+        return vec![error.or_else(last_words).unwrap_or(end)];
+    }
+    let is_about_end = |record: &&Logged| end.at.since(record.at).max(record.at.since(end.at)) < BEFORE_EXIT;
+    let why = of_systemd(&|text| REASONS.iter().any(|reason| text.contains(reason)));
+    let why = why.or(of_kernel.iter().rfind(is_kill)).filter(is_about_end);
+    Vec::from_iter(error.into_iter().chain([why.unwrap_or(end)]))
+}
+
+/// Joins the records of each error. The journal has a record for each line of a traceback.
+fn joined(records: &[Logged]) -> Vec<Logged> {
+    let mut all = Vec::<Logged>::new();
+    for record in records {
+        let begun = all.iter_mut().rfind(|earlier| earlier.program == record.program);
+        match begun.filter(|_| record.continues) {
+            Some(error) => error.text.extend(["\n", &record.text]),
+            None => all.push(record.clone()),
+        }
+    }
+    all
+}
+
+/// Lines of one kind may differ in a name, too: in up to a quarter of their words.
+fn is_same_kind(one: &BTreeSet<&str>, other: &BTreeSet<&str>) -> bool {
+    4 * one.intersection(other).count() >= 3 * one.len().max(other.len())
+}
+
+/// The lines of a page for a quote. They name the host if the page is about several.
+pub(crate) fn for_page(quote: &[Logged], host: Option<&NodeId>) -> Vec<String> {
+    let of_host = host.map(|host| format!(" of {host}")).unwrap_or_default();
+    let lines = quote.iter().flat_map(|record| {
+        let time = record.at.to_string();
+        let minute = time.get("2026-01-31T".len().."2026-01-31T23:59".len());
+        let label = format!("Log{of_host} at {}", minute.unwrap_or_default());
+        record.text.lines().map(move |line| format!("{label}: {line}"))
+    });
+    let mut lines = Vec::from_iter(lines);
+    lines.split_off(lines.len().saturating_sub(LINES))
 }
 
 impl Logged {
@@ -147,6 +231,7 @@ impl Logged {
         };
         Self {
             at,
+            level: record.level,
             program: record.program,
             continues: record.continues,
             text,
@@ -156,6 +241,28 @@ impl Logged {
     fn is_of_systemd(&self) -> bool {
         self.program.as_deref() == Some("systemd")
     }
+
+    /// The words of its telling lines, without numbers, ids, paths and addresses.
+    fn words(&self) -> BTreeSet<&str> {
+        let lines = telling(&Vec::from_iter(self.text.lines()), Source::Service);
+        let words = lines
+            .into_iter()
+            .flat_map(|line| shortened(line, LINE_BYTES).split([' ', '=', ',', ':']));
+        let words = words.map(|word| word.trim_matches(|sign: char| !sign.is_alphanumeric()));
+        BTreeSet::from_iter(words.filter(|word| !word.is_empty() && word.chars().all(char::is_alphabetic)))
+    }
+
+    fn quoted(&self, source: Source) -> Self {
+        let short = |line: &str| {
+            let kept = shortened(line, LINE_BYTES);
+            one_line(kept) + if kept.len() < line.len() { "…" } else { "" }
+        };
+        let lines = telling(&Vec::from_iter(self.text.lines()), source);
+        Self {
+            text: Vec::from_iter(lines.into_iter().map(short)).join("\n"),
+            ..self.clone()
+        }
+    }
 }
 
 /// The service of a series in the alert of a threshold. `None` for the series of errors that no search finds by that name.
@@ -163,14 +270,6 @@ fn counted_service(series: &Value) -> Option<String> {
     let name = series.get("labels")?.as_str()?.strip_prefix("service=")?;
     let name = serde_json::from_str(name).unwrap_or_else(|_| name.to_owned());
     Some(name).filter(|name| name != UNKNOWN_SERVICE && name != "other")
-}
-
-/// The last line of a program that has then exited by itself with a failure. Many programs give that line no level.
-fn last_words(last: &[Logged]) -> Option<&Logged> {
-    let is_exit = |record: &&Logged| record.is_of_systemd() && record.text.contains("process exited, code=exited");
-    let exit = last.iter().rfind(is_exit)?;
-    let is_before = |record: &&Logged| record.at <= exit.at.after(AFTER_EXIT) && exit.at.since(record.at) < BEFORE_EXIT;
-    last.iter().filter(|record| !record.is_of_systemd()).rfind(is_before)
 }
 
 /// Up to three lines of one error, without its frames. In a traceback, the line that tells most is the last.

@@ -56,6 +56,8 @@ pub(crate) struct Trouble<'a> {
     /// The keys of all alerts for which it stands.
     keys: BTreeSet<&'a str>,
     hosts: BTreeSet<&'a str>,
+    /// The common cause of the alerts of an incident.
+    cause: Option<&'a str>,
     since: Timestamp,
 }
 
@@ -68,6 +70,7 @@ impl<'a> Trouble<'a> {
             incident.raised_at,
         );
         this.keys.extend(incident.parts().into_keys());
+        this.cause = incident.cause();
         this
     }
 
@@ -96,6 +99,7 @@ impl<'a> Trouble<'a> {
             kind,
             keys,
             hosts,
+            cause: None,
             since,
         }
     }
@@ -118,7 +122,8 @@ impl<'a> Trouble<'a> {
             true => is_absence(next.key) && is_same_place,
             false => (is_same_place || is_of_mesh) && self.prefixes().iter().any(|key| next.keys.contains(&**key)),
         };
-        is_same && (next.since >= self.since || !self.keys.is_disjoint(&next.keys))
+        let has_same_cause = is_same_place && self.cause.is_some() && self.cause == next.cause;
+        has_same_cause || is_same && (next.since >= self.since || !self.keys.is_disjoint(&next.keys))
     }
 }
 

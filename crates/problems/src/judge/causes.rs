@@ -104,6 +104,7 @@ fn wider(facts: &Facts, problem: &Judged) -> Vec<String> {
                 .map(|own| kind.key(&format!("{own}:{zone}")));
             from_here.chain([kind.key(from)]).collect()
         }
+        (Kind::EndpointFailing, None) => vec![Kind::EndpointHeld.key(&problem.subject)],
         (Kind::NotStored, Some((node, _))) => vec![Kind::DiskFailing.key(node)],
         (Kind::MessagesDropped, Some((place, "slow_subscriber"))) => vec![Kind::BusConsumerLagging.key(place)],
         (Kind::MessagesDropped, Some((place, "refused"))) => vec![Kind::BusPublicationsFailed.key(place)],

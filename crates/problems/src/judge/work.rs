@@ -93,7 +93,7 @@ fn failing(endpoint: &ListedEndpoint, now: Timestamp) -> Option<Problem> {
 /// The problem of an endpoint that gets nothing although messages wait.
 fn held(endpoint: &ListedEndpoint) -> Option<Problem> {
     let (kind, why) = match endpoint.state.as_str() {
-        _ if endpoint.waiting == 0 => return None,
+        _ if endpoint.waiting == 0 && !endpoint.page_waits => return None,
         "active" => return None,
         "disabled" => (Kind::EndpointDisabled, "it is disabled".to_owned()),
         "unserved" => (Kind::EndpointHeld, "no node can send to it".to_owned()),
@@ -104,11 +104,14 @@ fn held(endpoint: &ListedEndpoint) -> Option<Problem> {
         .as_ref()
         .map(|reason| format!(" ({reason})"))
         .unwrap_or_default();
-    let words = format!(
-        "{} for the endpoint {}: {why}{reason}",
-        waiting(endpoint.waiting),
-        endpoint.name
-    );
+    let words = match endpoint.page_waits {
+        true => format!("a page waits for the on-call service {}: {why}{reason}", endpoint.name),
+        false => format!(
+            "{} for the endpoint {}: {why}{reason}",
+            waiting(endpoint.waiting),
+            endpoint.name
+        ),
+    };
     Some(Problem::new(kind, &endpoint.name, words).severity(Severity::Warning))
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bellwether_mesh::{DUPLICATE_REPORTED_FOR, Mesh};
 use bellwether_message::NodeId;
+use bellwether_problems::remedy::command;
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
@@ -43,6 +44,10 @@ fn reported(alerts: &AlertsState) -> Vec<(NodeId, SocketAddr)> {
 }
 
 fn problem(name: &NodeId, address: SocketAddr) -> Problem {
-    let words = format!("A second node named {name}, at {address}, is refused: stop it, or give it another name");
+    let words = format!(
+        "A second node named {name}, at {address}, is refused: stop it, or give it another name. If it replaces the first, {} lets \
+         it in once that is gone",
+        command("bellwether forget NODE", |_| name.as_str())
+    );
     Problem::new(Kind::DuplicateNodeId, name, words).context(json!({"node": name, "name": name, "address": address}))
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bellwether_catalogue::alert::PAGED_AS;
+use bellwether_message::NodeId;
 use bellwether_problems::Kind;
 use serde_json::Value;
 
@@ -13,6 +14,14 @@ use crate::rules::alert_book::{AlertState, AlertView};
 
 /// The field in a context that is equal in all alerts with one cause.
 pub const COMMON_CAUSE: &str = "common_cause";
+
+/// The name of the free space of the data directory. Other mounts may share it.
+pub(crate) const DATA_POOL: &str = "the disk with the data directory";
+
+/// The common cause of the alerts about a pool of free space that fills up; by default that of the data directory.
+pub fn full_pool(pool: Option<&str>, node: &NodeId) -> String {
+    format!("{} on {node}", pool.unwrap_or(DATA_POOL))
+}
 
 /// The name of the cause that an alert may share with other alerts.
 pub fn common_cause(alert: &AlertView) -> Option<String> {

@@ -76,8 +76,9 @@ fn check_kind(node: &ServicesPart, kind: Kind, troubles: &mut Troubles) {
                 problem(kind, service, &entries),
                 table.lock().check_alert(service).severity,
             );
+            let problem = problem.context(json!({"grace_ms": grace.as_millis()}));
             problems.push(match kind {
-                Kind::ServiceDegraded => problem.context(json!({"grace_ms": grace.as_millis()})),
+                Kind::ServiceDegraded => problem,
                 _ => problem.severity(severity.unwrap_or(kind.row().severity)),
             });
         }

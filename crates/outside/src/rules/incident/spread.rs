@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bellwether::alerts::{AffectedNode, AlertState, AlertView, Level, Verdict, named};
 use bellwether::catalogue::alert::{PAGED_AS, is_one_for_all_nodes};
+use bellwether_message::Timestamp;
 use bellwether_problems::Kind;
 use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,10 @@ use crate::rules::sequel::Sequel;
 
 /// The failing hosts that the service knows. Without it, that is the node of the incident.
 const FAILING: &str = "$bw:failing";
+/// The hosts that the service was told of, and that no longer fail.
+const RECOVERED: &str = "$bw:recovered";
+/// When the problem was over. Only in the end of an incident.
+const ENDED: &str = "$bw:ended";
 /// Present from the first update on.
 const UPDATED: &str = "$bw:updated";
 /// The [`Thread`] of an incident that was sent by mail.
@@ -144,6 +149,29 @@ impl Incident {
         }
     }
 
+    pub(crate) fn recovered_nodes(&self) -> Vec<&str> {
+        let nodes = self.context.get(RECOVERED).and_then(Value::as_array);
+        nodes.into_iter().flatten().filter_map(Value::as_str).collect()
+    }
+
+    /// Notes the hosts of its `earlier` form that have recovered. One for which `goes_on` has another incident now.
+    pub(super) fn note_recovered(&mut self, earlier: &Self, goes_on: impl Fn(&str) -> bool) {
+        let (failing, mut nodes) = (BTreeSet::from_iter(self.failing_nodes()), earlier.recovered_nodes());
+        nodes.extend(earlier.failing_nodes());
+        nodes.retain(|node| !failing.contains(node) && !goes_on(node));
+        self.context.remove(RECOVERED);
+        self.context
+            .extend((!nodes.is_empty()).then(|| (RECOVERED.to_owned(), nodes.into())));
+    }
+
+    pub(crate) fn set_ended_at(&mut self, time: Timestamp) {
+        self.context.insert(ENDED.to_owned(), time.as_millis().into());
+    }
+
+    pub(crate) fn ended_at(&self) -> Option<Timestamp> {
+        self.context.get(ENDED)?.as_i64().map(Timestamp::from_millis)
+    }
+
     pub(crate) fn is_updated(&self) -> bool {
         self.context.contains_key(UPDATED)
     }
@@ -165,6 +193,7 @@ impl Incident {
         }
         let mut update = self.clone();
         update.set_failing(nodes, title);
+        update.note_recovered(self, |_| false);
         update.set_updated();
         Some(update)
     }
@@ -295,7 +324,7 @@ fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
 
 fn is_reserved(name: &str) -> bool {
     [
-        FAILING, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY, QUOTE, LEAD,
+        FAILING, RECOVERED, ENDED, UPDATED, THREAD, REPLACED, LEVEL, CAUSE, PARTS, STORY, QUOTE, LEAD,
     ]
     .contains(&name)
 }

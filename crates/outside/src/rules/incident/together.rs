@@ -41,6 +41,7 @@ impl Difference {
         let pages = |alert: &AlertView| verdict(alert, to) == Verdict::Page;
         incidents.sort_by_key(|one| (one.acknowledged_by.is_none(), Reverse(one.severity), &one.id));
         let named = BTreeSet::from_iter(incidents.iter().flat_map(|one| one.failing_nodes()));
+        let affected = BTreeSet::from_iter(alerts.iter().map(|alert| alert.affected_node.as_str()));
         for incident in incidents {
             // An acknowledged incident leaves a host to the incident that has called for it.
             let hosts = BTreeSet::from_iter(incident.failing_nodes());
@@ -60,6 +61,7 @@ impl Difference {
             self.current.insert(incident.id.clone());
             let mut present = incident.clone();
             present.set_parts(cause, &parts, &title(&parts));
+            present.note_recovered(incident, |host| affected.contains(host));
             let is_told = |part: &&&AlertView| part.severity == first.severity && known.contains_key(&*part.key);
             let answer = parts.iter().filter(is_told).find_map(|part| answer_to(part));
             let level = parts.iter().filter(|part| pages(part)).map(|part| part.level).max();
@@ -155,7 +157,9 @@ fn title(parts: &[&AlertView]) -> String {
         };
         let name = part.context.get(field).and_then(|name| name.as_str());
         let name = name.unwrap_or(&part.affected_node);
-        if !names.contains(&name) {
+        // The host of the first alert is no further thing that it concerns.
+        let is_first_host = !names.is_empty() && parts.first().is_some_and(|first| first.affected_node == name);
+        if !names.contains(&name) && !is_first_host {
             names.push(name);
         }
     }

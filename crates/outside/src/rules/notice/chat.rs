@@ -146,7 +146,7 @@ fn ntfy(text: &str, routed: &Routed, notices: &[Notice]) -> Request {
         (1, None) => ("Bellwether".to_owned(), text),
         (count, _) => (format!("{count} alerts"), text),
     };
-    let headers = vec![
+    let mut headers = vec![
         ("content-type", "text/plain; charset=utf-8".to_owned()),
         ("x-title", format!("=?UTF-8?B?{}?=", STANDARD.encode(title))),
         (
@@ -154,6 +154,11 @@ fn ntfy(text: &str, routed: &Routed, notices: &[Notice]) -> Request {
             notices.iter().map(priority).max().unwrap_or(3).to_string(),
         ),
     ];
+    let story = notices
+        .iter()
+        .filter(|notice| notice.tells_of_failure())
+        .find_map(|notice| notice.incident.story());
+    headers.extend(story.map(|link| ("x-click", link.to_owned())));
     Request {
         headers,
         body: body.into(),

@@ -1,7 +1,7 @@
 //! The words of notices for a person who was asleep: what, where, since when, and what to do.
 
 use bellwether::alerts::{Level, named};
-use bellwether_message::{NodeId, Severity};
+use bellwether_message::{NodeId, Severity, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use bellwether_text::shortened;
 use serde_json::Value;
@@ -15,7 +15,7 @@ const FOR_PEOPLE: [&str; 4] = ["output", "reason", "error", "services"];
 /// Separates the remedy in the title of a node's own alert.
 const TO_DO: &str = ". To do: ";
 /// Replaces a remedy that does not fit: a command that is cut off may do something else.
-const SHORT_REMEDY: &str = "To do: see `bellwether doctor`";
+const SHORT_REMEDY: &str = "To do: see “bellwether doctor”";
 /// The annotation of Prometheus that says what to do.
 const RUNBOOK: &str = "runbook_url";
 
@@ -47,14 +47,20 @@ pub(super) fn state(Notice { event, incident }: &Notice) -> String {
 
 /// What is wrong, in one line without the remedy.
 pub(super) fn headline(incident: &Incident) -> String {
-    one_line(own_remedy(incident).map_or(incident.title.as_str(), |(words, _)| words))
+    one_line(&plain(
+        own_remedy(incident).map_or(incident.title.as_str(), |(words, _)| words),
+    ))
 }
 
 fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> String {
     let (state, what) = (state(notice), headline(incident));
     let (first, last) = match event {
         Event::Trigger if !notice.tells_of_failure() => {
-            return room.cut(&format!("🟠 {state}: {what}"), 1).unwrap_or_default();
+            let recovered = Some(incident.recovered_nodes())
+                .filter(|nodes| !nodes.is_empty() && !incident.failing_nodes().is_empty());
+            let recovered = recovered.map(|nodes| format!("No longer affected: {}.", named(&nodes)));
+            let first = room.cut(&format!("🟠 {state}: {what}"), 1 + usize::from(recovered.is_some()));
+            return Vec::from_iter(first.into_iter().chain(recovered.and_then(|line| room.cut(&line, 1)))).join("\n");
         }
         Event::Trigger if incident.is_updated() => (format!("🟠 {state}: {what}"), None),
         Event::Trigger if incident.severity >= Severity::Error => (format!("🔴 {state}: {what}"), None),
@@ -66,8 +72,13 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
         Event::Resolve => {
             let (light, last) = match incident.sequel() {
                 Some(Sequel::Paged) => ('🟠', "The problem goes on, and has a newer page.".to_owned()),
-                Some(Sequel::Unpaged(words)) => ('🟠', format!("The problem goes on, without a page: {words}")),
-                None => ('🟢', "The problem is over.".to_owned()),
+                Some(Sequel::Unpaged(words)) => {
+                    ('🟠', format!("The problem goes on, without a page: {}", plain(&words)))
+                }
+                None => (
+                    '🟢',
+                    format!("The problem is over{}.", after(incident).unwrap_or_default()),
+                ),
             };
             (format!("{light} {state} (was: {what})"), Some(last))
         }
@@ -82,7 +93,7 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
         None if incident.key.starts_with(TEST_KEY) => lines.push(room.whole("To do: nothing")),
         None => {
             let remedy = room
-                .whole(&format!("To do: {}", remedy(incident)))
+                .whole(&format!("To do: {}", plain(&remedy(incident))))
                 .or_else(|| room.whole(SHORT_REMEDY));
             let acknowledge = to_acknowledge(incident).and_then(|line| room.whole(&line));
             let quote = incident.quote();
@@ -109,8 +120,11 @@ fn to_acknowledge(incident: &Incident) -> Option<String> {
 
 fn when_and_where(Notice { event, incident }: &Notice) -> String {
     let since = if *event == Event::Resolve { "Began" } else { "Since" };
-    let time = incident.raised_at.to_string().replace('T', " ");
-    let nodes = Some(incident.failing_nodes()).filter(|nodes| !nodes.is_empty());
+    let mut nodes = incident.failing_nodes();
+    if *event == Event::Resolve {
+        nodes.splice(..0, incident.recovered_nodes());
+    }
+    let nodes = Some(nodes).filter(|nodes| !nodes.is_empty());
     let nodes = nodes.map_or_else(|| incident.node.clone(), |nodes| named(&nodes));
     let nodes = lost_with_zone(incident).unwrap_or(nodes);
     let is_unanswered =
@@ -121,13 +135,46 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
         ""
     };
     let words = format!(
-        "{since} {} UTC. Affected: {nodes}.{unanswered}",
-        shortened(&time, "2026-01-31 23:59".len())
+        "{since} {}. Affected: {nodes}.{unanswered}",
+        plain(&incident.raised_at.to_string())
     );
     match own_kind(incident) {
         Some(_) => words,
         None => format!("{words} Reported by {}.", incident.source),
     }
+}
+
+/// How long a problem has lasted, such as ` after 2 h 5 min`.
+fn after(incident: &Incident) -> Option<String> {
+    let seconds = incident.ended_at()?.since(incident.raised_at).as_secs();
+    Some(match (seconds / 3600, seconds / 60 % 60) {
+        (0, 0) => format!(" after {seconds} s"),
+        (0, minutes) => format!(" after {minutes} min"),
+        (hours @ ..48, minutes) => format!(" after {hours} h {minutes} min"),
+        (hours, _) => format!(" after {} days", hours / 24),
+    })
+}
+
+/// Words for a person: no service renders backticks, and a time needs no seconds. Commands and links stay as they are.
+fn plain(words: &str) -> String {
+    let for_people = |word: &str| {
+        let time = word.trim_matches(|sign: char| !sign.is_alphanumeric());
+        match (
+            time.strip_suffix('Z').and_then(|_| time.parse::<Timestamp>().ok()),
+            time.split_once('T'),
+        ) {
+            (Some(_), Some((day, clock))) => {
+                word.replace(time, &format!("{day} {} UTC", shortened(clock, "23:59".len())))
+            }
+            _ => word.to_owned(),
+        }
+    };
+    let parts = words.split('`').enumerate().map(|(index, part)| match index % 2 {
+        0 => part.split_inclusive(' ').map(for_people).collect(),
+        // If somebody pastes these quotation marks, too, a shell takes them for letters. Within `"`, it would expand a quoted name.
+        _ => format!("“{part}”"),
+    });
+    parts.collect()
 }
 
 /// The node of this incident has only reported it. The alert lists the first few hosts.
@@ -154,7 +201,7 @@ fn details(incident: &Incident) -> Option<String> {
     if let Some(Value::Object(annotations)) = details.get_mut(ANNOTATIONS) {
         annotations.remove(RUNBOOK);
     }
-    (!details.is_empty()).then(|| format!("Details: {}", listed(&details)))
+    (!details.is_empty()).then(|| format!("Details: {}", plain(&listed(&details))))
 }
 
 /// The tags of the host, in the alert of a node. A program's field of that name is one of the details.
@@ -198,7 +245,7 @@ fn own_remedy(incident: &Incident) -> Option<(&str, &str)> {
 }
 
 /// `None` for the alert of a program.
-pub(crate) fn own_kind(incident: &Incident) -> Option<Kind> {
+fn own_kind(incident: &Incident) -> Option<Kind> {
     match Kind::of_alert(&incident.key, &incident.node, &incident.context)? {
         // A single node that is cut off uses the key of its own failure.
         Kind::NodeFailure if incident.context.contains_key("nodes") => Some(Kind::NodeCutOff),
@@ -281,9 +328,34 @@ mod tests {
         assert_eq!(
             told(Event::Trigger),
             "🔴 CRITICAL: Node db-1 is down\nSince 1970-01-01 00:00 UTC. Affected: db-1.\nDetails: services: db, web\n\
-             To do: start the host, or its node; if it is gone for good, run `bellwether forget db-1`\nTo acknowledge: bellwether ack 9f86"
+             To do: start the host, or its node; if it is gone for good, run “bellwether forget db-1”\nTo acknowledge: bellwether ack 9f86"
         );
         assert!(told(Event::Resolve).starts_with("🟢 OVER (was: Node db-1 is down)\nBegan 1970"));
+    }
+
+    #[test]
+    fn an_update_and_an_end_tell_who_has_recovered_and_how_long_it_took() {
+        let context =
+            json!({"$bw:failing": ["c"], "$bw:recovered": ["a", "b"], "$bw:updated": true, "$bw:ended": 7_500_000});
+        let told = |event| page(event, "payout", "it fails on c", &context);
+        assert_eq!(
+            told(Event::Trigger),
+            "🟠 UPDATE: it fails on c\nNo longer affected: a, b."
+        );
+        let end = told(Event::Resolve);
+        assert!(
+            end.contains("Affected: a, b, c.") && end.ends_with("is over after 2 h 5 min."),
+            "{end}"
+        );
+    }
+
+    #[test]
+    fn sentences_have_short_times_and_no_backticks() {
+        let words =
+            "since 2026-01-31T23:59:58.123Z: see `logs --since 2026-01-31T23:59:58Z` or https://a/2026-01-31T23:59:58Z";
+        let expected =
+            "since 2026-01-31 23:59 UTC: see “logs --since 2026-01-31T23:59:58Z” or https://a/2026-01-31T23:59:58Z";
+        assert_eq!(plain(words), expected);
     }
 
     #[test]

@@ -122,6 +122,8 @@ mod tests {
                 .replace("=3D", "=");
             assert_eq!(body.matches(&expected).count(), notices.len(), "{fields}");
             assert!(!body.contains("$bw:"), "{fields}");
+            let is_opened_by_tap = request.headers.contains(&("x-click", LINK.to_owned()));
+            assert_eq!(is_opened_by_tap, fields["kind"] == "ntfy");
         }
     }
 }

@@ -1,4 +1,3 @@
-use bellwether_message::Severity;
 use serde_json::json;
 
 use super::*;
@@ -12,45 +11,57 @@ const GO: &str = "panic: nil map\n\ngoroutine 1 [running]:\nmain.main()\n\t/a.go
 const RUST: &str = "thread 'main' panicked at a.rs:2:5:\nno price\nnote: run with `RUST_BACKTRACE=1`";
 
 fn evidence(key: &str, context: &Value) -> Option<Evidence> {
-    Evidence::of(&Incident {
-        id: "1".to_owned(),
-        of_alert: None,
-        key: key.to_owned(),
-        severity: Severity::Error,
-        title: String::new(),
-        source: String::new(),
-        node: "a".to_owned(),
-        context: context.as_object().unwrap().clone(),
-        raised_at: Timestamp::from_millis(0),
-        acknowledged_by: None,
-    })
+    let (host, failed_at) = (NodeId::new("a").unwrap(), Timestamp::from_millis(600_000));
+    Evidence::of(key, host, context.as_object().unwrap(), failed_at)
 }
 
-/// The second, the program and the text of each record. A text that begins with `+` continues an error.
-fn records(records: &[(i64, &str, &str)]) -> Vec<Logged> {
+/// The second, the program and the text of each record. A text that begins with `+` continues an error, one with `?` is a warning,
+/// and one with `-` has no level. All others are errors.
+type Records<'a> = &'a [(i64, &'a str, &'a str)];
+
+fn records(records: Records<'_>) -> Vec<Logged> {
     let record = |(second, program, text): &(i64, &str, &str)| {
         let mut record = LogRecord::read("", b"");
         (record.program, record.continues) = (Some((*program).to_owned()), text.starts_with('+'));
-        text.trim_start_matches('+').clone_into(&mut record.text);
+        let level = if text.starts_with('?') {
+            Severity::Warning
+        } else {
+            Severity::Error
+        };
+        record.level = Some(level).filter(|_| !text.starts_with('-'));
+        text.trim_start_matches(['+', '?', '-']).clone_into(&mut record.text);
         Logged::new(record, Timestamp::from_millis(second * 1000))
     };
     records.iter().map(record).collect()
 }
 
-fn of_unit(errors: &[(i64, &str, &str)], last: &[(i64, &str, &str)]) -> Vec<String> {
+/// The page for a unit that has logged `routine` while it was well, and `since` then.
+fn page_of(routine: Option<Records<'_>>, since: Records<'_>) -> Vec<String> {
     let unit = evidence("unit_failing:a:shop.service", &json!({"unit": "shop.service"})).unwrap();
-    unit.quote(&records(errors), &records(last))
+    let is_of_kernel = |record: &Logged| record.program.as_deref() == Some("kernel");
+    let (of_kernel, last): (Vec<_>, Vec<_>) = records(since).into_iter().partition(is_of_kernel);
+    let found = Found {
+        severe: last.iter().filter(|record| record.level.is_some()).cloned().collect(),
+        routine: routine.map(records),
+        last,
+        of_kernel,
+    };
+    for_page(&unit.choose(&found), None)
+}
+
+fn of_unit(since: Records<'_>) -> Vec<String> {
+    page_of(Some(&[]), since)
 }
 
 #[test]
 fn an_alert_names_the_services_whose_logs_explain_it() {
     let check = |service, output| json!({"service": service, "status": "unhealthy", "output": output});
-    let of_unit = check("web", "nginx is inactive (dead); see `journalctl -u nginx`");
+    let unit = check("web", "nginx is inactive (dead); see `journalctl -u nginx`");
     let series = json!([{"labels": "service=shop"}, {"labels": "service=\"a b\""}, {"labels": "service=other"}]);
     let threshold = |metric| json!({"rule": "r", "metric_name": metric, "series": series});
     for (key, context, expected) in [
         ("service_health_failure:web", check("web", "status 500"), Some("web")),
-        ("service_health_failure:web", of_unit, Some("web,nginx")),
+        ("service_health_failure:web", unit, Some("web,nginx")),
         ("service_health_failure:*", check("*", ""), None),
         ("unit_failing:a:*", json!({"unit": "*"}), None),
         (
@@ -59,7 +70,11 @@ fn an_alert_names_the_services_whose_logs_explain_it() {
             Some("shop,a b"),
         ),
         ("metric_critical:a:r", threshold("queue"), None),
-        ("node_failure:a", json!({"epoch": 1, "service": "web"}), None),
+        ("node_failure:a", json!({"epoch": 1, "service": "web"}), Some("")),
+        ("node_stopped:a", json!({"node": "a"}), None),
+        ("service_stopped:web", json!({"service": "web"}), None),
+        ("certificate_expiring:a", json!({"expires_at": 1}), None),
+        ("payout_failed", json!({"service": "pay"}), Some("pay")),
     ] {
         let services = evidence(key, &context).map(|evidence| evidence.services.join(","));
         assert_eq!(services.as_deref(), expected, "{context}");
@@ -103,29 +118,80 @@ fn a_unit_is_quoted_with_the_newest_error_of_its_program() {
     let errors = [
         (0, "shop", "an earlier error"),
         (60, "shop", "Traceback (most recent call last):"),
-        (60, "cron", "an error in between"),
+        (60, "cron", "?a warning in between"),
         (60, "shop", "+  File \"a.py\", line 1, in f"),
         (60, "shop", "+KeyError: 'price'"),
         (61, "systemd", "Failed to start shop.service."),
     ];
-    assert_eq!(of_unit(&errors, &[]), ["Log at 00:01: KeyError: 'price'"]);
-    assert!(of_unit(&errors[5..], &[]).is_empty());
+    assert_eq!(of_unit(&errors), ["Log at 00:01: KeyError: 'price'"]);
+    assert!(of_unit(&errors[5..]).is_empty());
 }
 
 #[test]
-fn a_line_without_a_level_is_quoted_only_if_a_failed_exit_follows_and_no_error_explains_that() {
-    let exit = |second, code| (second, "systemd", code);
-    let failed = "shop.service: Main process exited, code=exited, status=1/FAILURE";
-    let killed = "shop.service: Main process exited, code=killed, status=9/KILL";
-    let (words, restart) = ((60, "shop", "address in use"), (70, "shop", "starting"));
-    let (old, recent) = ([(0, "shop", "old")], [(59, "shop", "recent")]);
-    for (errors, exit, expected) in [
-        (old, exit(60, failed), "Log at 00:01: address in use"),
-        (recent, exit(60, failed), "Log at 00:00: recent"),
-        (old, exit(60, killed), "Log at 00:00: old"),
-        (old, exit(69, failed), "Log at 00:00: old"),
+fn only_the_time_since_a_service_was_last_well_counts() {
+    for (context, seconds) in [
+        (json!({"service": "a"}), 510),
+        (json!({"service": "a", "grace_ms": 300_000}), 240),
+        (json!({"service": "a", "grace_ms": 300_000, "exit_code": 1}), 540),
     ] {
-        assert_eq!(of_unit(&errors, &[words, exit, restart]), [expected]);
+        let since = evidence("service_health_failure:a", &context).unwrap().since;
+        assert_eq!(since.as_millis(), seconds * 1000, "{context}");
+    }
+}
+
+#[test]
+fn a_line_of_a_kind_that_a_service_has_logged_while_it_was_well_is_no_cause() {
+    let routine = [
+        (0, "shop", "ERROR mail 17 to Ann (a@b.test) has bounced"),
+        (0, "shop", "ERROR db timeout"),
+    ];
+    let bounce = (70, "shop", "ERROR mail 18 to Bob (c@d.test) has bounced");
+    for (other, expected) in [
+        ("ERROR db refused", "Log at 00:01: ERROR db refused"),
+        ("?WARN the bank takes 9 s", "Log at 00:01: WARN the bank takes 9 s"),
+        ("ERROR db timeout", ""),
+        ("-GET /", ""),
+    ] {
+        assert_eq!(
+            page_of(Some(&routine), &[(60, "shop", other), bounce]).concat(),
+            expected
+        );
+    }
+    assert!(page_of(None, &[bounce]).is_empty(), "the routine is not known");
+}
+
+#[test]
+fn the_end_of_a_program_is_quoted_with_what_explains_it() {
+    let systemd = |second, text| (second, "systemd", text);
+    let failed = "-shop: Main process exited, code=exited, status=1/FAILURE";
+    let killed = "-shop: Main process exited, code=killed, status=9/KILL";
+    let (words, routine) = ((60, "shop", "-address in use"), (59, "shop", "a mail has bounced"));
+    let (recent, started) = ((59, "shop", "recent"), systemd(61, "-Started shop."));
+    let (stopping, stopped) = (systemd(60, "-Stopping shop..."), systemd(60, "-Stopped shop."));
+    let of_kernel = (60, "kernel", "Out of memory: Killed process 8 (shop)");
+    for (since, expected) in [
+        (
+            &[(0, "shop", "old"), routine, words, systemd(60, failed), started][..],
+            "address in use",
+        ),
+        (&[recent, words, systemd(60, failed), stopped, started], "recent"),
+        (&[routine, systemd(60, failed)], "a mail has bounced"),
+        (&[words, systemd(69, failed)], &failed[1..]),
+        (&[(0, "shop", "old"), routine, words, systemd(60, killed)], &killed[1..]),
+        (
+            &[systemd(60, killed), systemd(60, "-Failed with result 'oom-kill'.")],
+            "Failed with result 'oom-kill'.",
+        ),
+        (&[routine, of_kernel], of_kernel.2),
+        (
+            &[systemd(50, killed), started, (70, "shop", "no database")],
+            "no database",
+        ),
+        (&[recent, stopping, stopped], "Stopped shop."),
+        (&[stopping, stopped, started], ""),
+    ] {
+        let page = page_of(Some(&[routine]), since).concat();
+        assert_eq!(page.get("Log at 00:01: ".len()..).unwrap_or_default(), expected);
     }
 }
 
@@ -135,7 +201,7 @@ fn a_huge_record_gives_short_lines_and_keeps_its_exception() {
     let text = format!("\u{7}{}\n{frames}RecursionError: deep", "é".repeat(999));
     let first = format!("Log at 00:00:  {}…", "é".repeat(149));
     assert_eq!(
-        of_unit(&[(0, "shop", &text)], &[]),
+        of_unit(&[(0, "shop", &text)]),
         [&first, "Log at 00:00: RecursionError: deep"]
     );
 }

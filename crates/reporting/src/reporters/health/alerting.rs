@@ -11,7 +11,7 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use super::sampler::{Reading, Sample};
-use crate::alerts::{COMMON_CAUSE, OpenAlert};
+use crate::alerts::{COMMON_CAUSE, OpenAlert, full_pool};
 use crate::context::LivingMembers;
 use crate::reporters::ReportersPart;
 use crate::rules::resources::{Contention, Resource, ResourceWatch};
@@ -229,7 +229,7 @@ async fn report_resource(node: &ReportersPart, subject: &str, watch: &ResourceWa
                 .context
                 .extend(observed.map(|observed| (OBSERVED.to_owned(), observed.into())));
             if let Some(pool) = &reading.pool {
-                problem = problem.context(json!({COMMON_CAUSE: format!("{pool} on {own}")}));
+                problem = problem.context(json!({COMMON_CAUSE: full_pool(Some(pool), own)}));
             }
             problem
                 .context

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bellwether_config::IntegrationSettings;
 
 use super::sampler::Size;
+use crate::rules::common_cause::DATA_POOL;
 use crate::rules::mounts::{Mount, is_limited_by_quota, mount_of, name_of, one_for_each_device};
 use crate::rules::resources::Resource;
 
@@ -99,6 +100,14 @@ impl FileSystems {
         let is_absent = |err: &io::Error| matches!(err.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
         let mut all = Vec::from_iter(all.filter(|found| !found.usage.as_ref().is_err_and(is_absent)));
         separate_quotas(&mut all);
+        // The node's alert that it cannot write has the same cause.
+        let of_data = all.iter().find(|one| one.has_data).and_then(|one| one.pool.clone());
+        for one in all
+            .iter_mut()
+            .filter(|one| one.has_data || (of_data.is_some() && one.pool == of_data))
+        {
+            one.pool = Some(DATA_POOL.to_owned());
+        }
         all
     }
 
