@@ -2,6 +2,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod broadcast;
+pub(crate) mod cause;
 pub(crate) mod circuit_breaker;
 pub(crate) mod dashboard;
 pub(crate) mod endpoints;

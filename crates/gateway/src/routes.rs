@@ -30,7 +30,7 @@ use crate::durable::{backup, buckets, dead_letters, groups, job_answer, processe
 use crate::http::request::accepts;
 use crate::messaging::{catalogue, event_types, later, presence, publish, socket, subscribe, tokens, typed_publish};
 use crate::monitoring::{
-    alerts, broadcast, circuit_breaker, endpoints, integration, otlp, problems, series, services, silences,
+    alerts, broadcast, cause, circuit_breaker, endpoints, integration, otlp, problems, series, services, silences,
     subscription_health, subsystems, team, thresholds,
 };
 use crate::operating::{control, mesh_view, metrics, probes, topics, views};
@@ -73,6 +73,7 @@ fn all() -> Vec<Route> {
         catalogue::routes(),
         event_types::routes(),
         problems::routes(),
+        cause::routes(),
         mesh_view::routes(),
         views::routes(),
         topics::routes(),

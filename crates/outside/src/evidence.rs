@@ -1,5 +1,7 @@
 //! Searches the logs for the records among which the [rule](crate::rules::quote) chooses the cause of an alert.
 
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bellwether::access::Caller;
@@ -20,8 +22,14 @@ const ROUTINE_WITHIN: Duration = Duration::from_hours(1);
 
 impl Evidence {
     /// The lines that show the cause, oldest first. It takes the records up to `until` that the caller may receive, and that are
-    /// found by the `deadline`.
-    pub async fn find(&self, node: &Node, caller: &Caller, until: Option<Timestamp>, deadline: Instant) -> Vec<Logged> {
+    /// found by the `deadline`. Also returns whether all records of the host were searched.
+    pub async fn find(
+        &self,
+        node: &Node,
+        caller: &Caller,
+        until: Option<Timestamp>,
+        deadline: Instant,
+    ) -> (Vec<Logged>, bool) {
         let query = |last| Query {
             services: self.services.clone(),
             since: Some(self.since.as_millis()),
@@ -45,9 +53,12 @@ impl Evidence {
                 .unwrap_or_default(),
             ..query(LAST_RECORDS)
         };
+        let is_complete = &AtomicBool::new(true);
         let search = |is_needed: bool, query, severity| async move {
             let searching = is_needed.then(|| Box::pin(self.search(node, caller, query, severity)))?;
-            timeout_at(deadline, searching).await.ok()?
+            let (found, is_whole) = timeout_at(deadline, searching).await.ok().flatten().unzip();
+            is_complete.fetch_and(is_whole == Some(true), Relaxed);
+            found
         };
         let (is_service, is_host) = (self.source == Source::Service, self.source == Source::Host);
         let least = Some(if is_service { Severity::Warning } else { Severity::Error });
@@ -57,22 +68,23 @@ impl Evidence {
             search(is_service, of_routine, least),
             search(is_service, of_kernel, None),
         );
-        self.choose(&Found {
+        let chosen = self.choose(&Found {
             severe: severe.unwrap_or_default(),
             last: last.unwrap_or_default(),
             routine,
             of_kernel: of_kernel.unwrap_or_default(),
-        })
+        });
+        (chosen, is_complete.load(Relaxed))
     }
 
-    /// The records of the host from this `severity` on, oldest first.
+    /// The records of the host from this `severity` on, oldest first, and whether no more may exist.
     async fn search(
         &self,
         node: &Node,
         caller: &Caller,
         query: Query,
         severity: Option<Severity>,
-    ) -> Option<Vec<Logged>> {
+    ) -> Option<(Vec<Logged>, bool)> {
         let mut options = SubscribeOptions::default();
         let from = ReplayFrom::Time(Timestamp::from_millis(query.since?));
         (options.from, options.severity, options.reads_history) = (from, severity, true);
@@ -90,7 +102,7 @@ impl Evidence {
                     let record = LogRecord::read(message.topic(), message.payload());
                     found.push(Logged::new(record, message.timestamp()));
                 }
-                Delivery::Live(_) => return Some(found),
+                Delivery::Live(live) => return Some((found, live.incomplete.is_empty())),
                 _ => {}
             }
         }

@@ -192,11 +192,8 @@ mod tests {
             ("ann's $HOME", r"'ann'\''s $HOME' --forget"),
             ("`id`'\n", r"$'\x60id\x60\x27\n' --forget"),
         ] {
-            let advice = Problem::new(Kind::ServiceHealthFailure, name, "").advice();
-            assert!(
-                advice.ends_with(&format!("`bellwether services {arguments}`")),
-                "{advice}"
-            );
+            let filled = command("bellwether services NAME --forget", |_| name);
+            assert_eq!(filled, format!("`bellwether services {arguments}`"));
         }
     }
 }

@@ -15,6 +15,7 @@ async function raise(type, context) {
 
 await log('shop', 'error', `payment failed\n${'  at a frame\n'.repeat(300)}Timeout: <b>the bank does not answer`);
 await log('mailer', 'info', 'cannot read mailer.conf');
+await publish(b, 'logging', 'journal:b', { MESSAGE: 'mailer.service: Main process exited, code=exited, status=1/FAILURE', SYSLOG_IDENTIFIER: 'systemd', UNIT: 'mailer.service', PRIORITY: '5' });
 await flood('nginx', 'error', 'no upstream for request');
 await flood('shop', 'info', 'GET /cart');
 const [shop, mailer, disk] = [await raise('shop_fails', { service: 'shop' }), await raise('mailer_fails', { service: 'mailer' }), await raise('disk_full', { mount: '/' })];
@@ -38,7 +39,8 @@ try {
     await page.setViewportSize({ width, height });
     await visit(`story?host=b&alert=${shop.alert_id}`);
     await isOnFirstScreen('#story-before tr', /payment failed[^]*<b>the bank does not answer/);
-    assert.equal((await text(page, '#story-before')).match(/no upstream/g).length, 1, 'a repeated error is shown once');
+    assert.doesNotMatch(await text(page, '#story-before'), /no upstream/, 'the error of another service is no cause');
+    await shows('#story-told', /^No page is on record/);
     await shows('#story-other-alerts', /mailer_fails/);
     await screenshot(page, `moment-${width}`);
   }
@@ -53,7 +55,7 @@ try {
   await isOnFirstScreen('#story-series figure', /^Disks/);
   await shows('#story-alerts .badge[data-state=over]', /was error/);
 
-  await shows('#story-moment-title', /likeliest cause first/);
+  await shows('#story-moment-title', /^No cause was found/);
 
   // The node counts the second alert as a repetition of the first. An hour after their end, it lists neither.
   const again = { alert_id: 'again', alert_type: 'shop_fails', severity: 'error', title: 'fails again', context: { service: 'shop' } };
@@ -85,7 +87,7 @@ try {
   const isAnswered = (url) => Object.hasOwn(answers, url.pathname.slice('/v1/'.length));
   await page.route(isAnswered, (route) => route.fulfill({ json: answers[new URL(route.request().url()).pathname.slice('/v1/'.length)] }));
   await visit('story?host=b&since=1h');
-  await shows('#story-alerts', /one alert for 2 hosts; duty was told of the alert at [^;]*:11;/);
+  await shows('#story-alerts', /one alert for 2 hosts; not acknowledged\. Told: duty, at [^;]*:11\./);
   await shows('#story-series', /critical above 0 \(mailer\)/);
   assert.doesNotMatch(await text(page, '#story-series'), /\(shop\)/);
   assert.equal(await text(page, '#story-plots-note'), '');

@@ -57,7 +57,9 @@ try {
   assert.deepEqual(all.match(/db is \w+/g), ['db is healthy', 'db is degraded'], 'only changes of health');
   assert.doesNotMatch(all, /another host|request 1\./);
   await shows('#story-state', /^down since/);
-  await shows('#story-alerts', /Node c is down[^]*on-call was told of the alert at.*acknowledged by night shift/);
+  await shows('#story-alerts', /Node c is down[^]*acknowledged by night shift/);
+  await shows('#story-told', /^Told: on-call, at /);
+  await shows('#story-moment-title', /^The last lines of c/);
   await shows('#story-memory', /up to \d+ %/);
   await shows('#story-missing', /Too much to show before .* \(logs\)/);
   await screenshot(page, 'story-1366-light');

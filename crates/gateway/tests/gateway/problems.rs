@@ -111,3 +111,43 @@ async fn no_route_names_a_subscription_whose_health_is_denied() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_cause_of_an_alert_has_only_lines_that_its_reader_may_receive() {
+    let server = server(Policy::closed()).await;
+    let mut service = server.client_with(&grant(&["logging:*"], &[])).await;
+    for call in [
+        "logs:shop:warning \"it is slow\"",
+        "logs:shop:error \"no bank\"",
+        "logs:mail:error \"bounced\"",
+    ] {
+        assert_eq!(
+            service.call(&format!("POST /v1/publish/logging/{call}")).await.status,
+            200
+        );
+    }
+    let (host, at) = (server.node.id(), server.node.timestamp());
+    let path = format!("/v1/cause?key=down&host={host}&at={at}&context=%7B%22service%22:%22shop%22%7D");
+    assert_eq!(
+        server
+            .client_with(&grant(&["events:*"], &[]))
+            .await
+            .get(&path)
+            .await
+            .status,
+        403
+    );
+    for (allowed, text) in [("logging:*", "no bank"), ("logging:logs:+:warning", "it is slow")] {
+        let cause = server
+            .client_with(&grant(&[allowed], &[]))
+            .await
+            .get(&path)
+            .await
+            .json();
+        assert_eq!(
+            (&cause["lines"][0]["text"], &cause["lines"][1]),
+            (&json!(text), &json!(null)),
+            "{cause}"
+        );
+    }
+}

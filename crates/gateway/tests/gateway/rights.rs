@@ -56,6 +56,7 @@ const RESTS: &str = r#"
     POST /v1/tokens                           | ? {"name":"ann"}
     GET /v1/subscribe                         | ?pattern=events/orders:*
     POST /v1/work/{group}/answer              | ? {"op":"done","job":"events/a/1/1#1"}
+    GET /v1/cause                             | ?key=k&host=a&at=2026-01-01T00:00:00Z
     GET /v1/groups/{group}/outcome            | ?number=1
     POST /v1/streams/{stream}/move            | ?to=a
     PUT /v1/processes/{process}               | ? {"stream":"orders","start":"made","steps":[{"name":"charge"}]}

@@ -143,5 +143,5 @@ async fn find(node: &Node, evidence: &Evidence, permits: &Semaphore, deadline: I
     let _permit = timeout_at(deadline, permits.acquire()).await.ok()?;
     // The rights were checked when the endpoint was defined.
     let caller = Access::open().authenticate(Credentials::Anonymous, node.timestamp());
-    Some(evidence.find(node, &caller.ok()?, None, deadline).await)
+    Some(evidence.find(node, &caller.ok()?, None, deadline).await.0)
 }

@@ -301,8 +301,8 @@ fn telling<'a>(lines: &[&'a str], source: Source) -> Vec<&'a str> {
         chosen = Vec::from_iter(exception.or(chosen.pop()).into_iter().chain(last));
     } else {
         chosen.truncate(LINES - 1);
-        chosen.retain(|line| Some(*line) != exception);
-        chosen.extend(exception.or(last.filter(|_| chosen.is_empty())));
+        let further = exception.or(last.filter(|_| chosen.is_empty()));
+        chosen.extend(further.filter(|line| !chosen.contains(line)));
     }
     chosen.dedup();
     chosen.into_iter().map(str::trim).collect()

@@ -70,7 +70,8 @@ async fn a_failure_that_spreads_to_thirty_hosts_and_shrinks_is_told_by_few_reque
         titles
     );
     assert!(pager.iter().all(|event| event["dedup_key"] == pager[0]["dedup_key"]));
-    assert_eq!((chat.len(), &chat[2]["text"]), (3, &json!("🟠 UPDATE: db fails on h3")));
+    let update = "🟠 UPDATE: db fails on h3\nNo longer affected: h0, h1, h2, h4, h5 and 24 more.";
+    assert_eq!((chat.len(), &chat[2]["text"]), (3, &json!(update)));
     let labels = |batch: &Value| Vec::from_iter(batch.as_array().unwrap().iter().map(|alert| alert["labels"].clone()));
     let (mut firing, ended) = (
         [labels(&alerting[0]), labels(&alerting[1])].concat(),

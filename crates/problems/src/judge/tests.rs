@@ -334,6 +334,13 @@ fn the_files_of_an_earlier_release_are_judged_by_its_instances() {
 }
 
 #[test]
+fn a_page_that_waits_for_a_paused_service_is_a_problem() {
+    let mut facts = mesh_with(&json!({}));
+    facts.lists.endpoints = read(json!([{"name": "phones", "state": "paused", "page_waits": true}]));
+    assert_eq!(found(&facts), "endpoint_held:phones warning");
+}
+
+#[test]
 fn work_that_waits_is_named_once() {
     let mut facts = mesh_with(&json!({"groups": {"mail": {"pending": 1}, "webhook-pay-events": {"pending": 1}}}));
     snapshot(&mut facts, "c").groups = read(json!({"mail": {"workers": 1}}));

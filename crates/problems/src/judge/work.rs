@@ -8,6 +8,7 @@ use bellwether_message::views::report::ListedEndpoint;
 use bellwether_message::{Severity, Timestamp};
 
 use crate::limits::{RETENTION_ERROR, RETENTION_WARNING};
+use crate::remedy::command;
 use crate::words::counted;
 use crate::{Facts, Kind, Problem};
 
@@ -112,7 +113,14 @@ fn held(endpoint: &ListedEndpoint) -> Option<Problem> {
             endpoint.name
         ),
     };
-    Some(Problem::new(kind, &endpoint.name, words).severity(Severity::Warning))
+    let problem = Problem::new(kind, &endpoint.name, words).severity(Severity::Warning);
+    Some(match endpoint.page_waits && endpoint.state == "paused" {
+        true => problem.remedy(format!(
+            "run {}",
+            command("bellwether endpoints enable NAME", |_| &endpoint.name)
+        )),
+        false => problem,
+    })
 }
 
 fn waiting(messages: u64) -> String {

@@ -3,7 +3,7 @@
 
 import { linkTo } from './address.js';
 import { alertLook, createBadge } from './badge.js';
-import { Children, byId, inputById, make, setAttribute, setHidden, setText } from './dom.js';
+import { Children, byId, inputById, make, setAttribute, setHidden, setText, setWords } from './dom.js';
 import { clock, count, duration, list, plural } from './format.js';
 import { getJson, messageOf } from './node.js';
 
@@ -106,7 +106,7 @@ function createAlert(actions) {
       setAttribute(element, 'data-alert', alert.state);
       setAttribute(element, 'data-key', alert.key);
       badge.update(...alertLook(alert.severity, alert.state === 'cleared'));
-      setText(title, alert.title);
+      setWords(title, alert.title);
       setAttribute(title, 'href', linkTo('story', { host: alert.node, alert: alert.alert_id }));
       setText(state, alert.state === 'open' ? `open for ${duration(Date.now() - Date.parse(alert.raised_at))}` : alert.state);
       const context = Object.entries(alert.context ?? {}).map(([name, value]) => `; ${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`);

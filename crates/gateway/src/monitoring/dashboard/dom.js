@@ -2,6 +2,8 @@
 // Helpers for the DOM: create elements, set text, keep lists in order. Data from nodes is always inserted as text,
 // never as HTML. Also wraps the browser's storage.
 
+import { clock } from './format.js';
+
 /**
  * @typedef {string | number | boolean | null | undefined} Value
  * @typedef {Record<string, Value>} Attributes
@@ -122,6 +124,28 @@ export function setText(element, text) {
   } else if (wanted !== '' || element.firstChild) {
     element.textContent = wanted;
   }
+}
+
+/**
+ * The words of a node for a person: commands as code, and times by the local clock. Backticks inside the quotes of a command belong
+ * to a name, and stay.
+ * @param {string} text
+ */
+export const forPeople = (text) => text.split(/`((?:[^`'\\]|\\.|'[^']*')+)`/).map((part, index) => (
+  index % 2 === 1 ? make('code', {}, part) : part.replace(/(?<![\w/=])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g, (time) => clock(time))
+));
+
+/** @type {WeakMap<Element, string>} */
+const shownWords = new WeakMap();
+
+/**
+ * Shows words {@link forPeople}. If they are the same as before, a selection in them stays.
+ * @param {Element} element
+ * @param {string} text
+ */
+export function setWords(element, text) {
+  if (shownWords.get(element) !== text) element.replaceChildren(...forPeople(text));
+  shownWords.set(element, text);
 }
 
 /**

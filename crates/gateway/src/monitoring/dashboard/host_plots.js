@@ -65,17 +65,24 @@ export class HostPlots {
   #draw() {
     const [wanted, trends] = [this.#wanted, this.#trends];
     if (wanted === null || trends === null) return;
+    // A value that stays at zero may be the problem, but no lack of errors is.
+    /** @param {{name: string}} series */
+    const isOfAlert = ({ name }) => name !== LOG_ERRORS && wanted.first.includes(name);
     // The plot of the load has CPU and memory already.
     /** @param {string} name */
     const rank = (name) => (wanted.first.includes(name) ? wanted.first.indexOf(name) - wanted.first.length : Number(name === CPU || name === MEMORY));
-    const names = namesOf(trends.series.filter((series) => !isOfBus(series) || wanted.first.includes(series.name))).sort((a, b) => rank(a) - rank(b));
+    const telling = trends.series.filter((series) => !isAlwaysZero(series) || isOfAlert(series));
+    const names = namesOf(telling.filter((series) => !isOfBus(series) || wanted.first.includes(series.name))).sort((a, b) => rank(a) - rank(b));
     const shown = this.#shown + Number(wanted.hasMoment);
-    byId('story-series').replaceChildren(...names.slice(0, shown).map((name) => createFigure(trends, name, wanted)));
+    byId('story-series').replaceChildren(...names.slice(0, shown).map((name) => createFigure({ ...trends, series: telling }, name, wanted)));
     setHidden(byId('story-plots-more'), names.length <= shown);
     setText(byId('story-plots-more'), `More plots (${count(names.length - shown)})`);
     setText(byId('story-plots-note'), trends.notes.join(' '));
   }
 }
+
+/** @type {(series: Trends['series'][number]) => boolean} */
+const isAlwaysZero = ({ min = [], max = [] }) => [...min, ...max].every((value) => !value);
 
 /**
  * @param {Trends} trends
@@ -83,9 +90,7 @@ export class HostPlots {
  * @param {Wanted} wanted
  */
 function createFigure(trends, name, { since, until, marks, first }) {
-  const { curves, limits: all, unit } = plotOf(trends, name);
-  // Every host counts zero errors for a service that a threshold selects, even a host without that service.
-  const limits = all.filter(({ words }) => name !== LOG_ERRORS || curves.some((curve) => curve.highest > 0 && curve.limits.some((limit) => limit.words === words)));
+  const { curves, limits, unit } = plotOf(trends, name);
   const plot = new Plot();
   plot.draw({ since, until, marks, curves: curves.slice(0, MAX_CURVES), limits, unit });
   const title = make('a', { href: linkTo('metrics', { name, since, until }), title: 'Compare with other hosts' }, titleOf(name));

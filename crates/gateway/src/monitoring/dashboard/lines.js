@@ -3,7 +3,7 @@
 
 import { linkTo, periodAround } from './address.js';
 import { createBadge, lookOf } from './badge.js';
-import { bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { bodyOf, byId, forPeople, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, exactClock, plural } from './format.js';
 import { EMPTY_PERIOD } from './selection_form.js';
 
@@ -40,7 +40,8 @@ export function createLine(page, { id, at, kind, host, node, level, source, word
   const about = href ? make('a', { href }, host) : kind;
   // A click that ends a selection of text, or that hits the link, does nothing more.
   if (href) element.addEventListener('click', ({ target }) => target !== about && getSelection()?.isCollapsed && location.assign(href));
-  [exactClock(at), about, badge.element, source, words].forEach((content, index) => cells[index].append(content));
+  [exactClock(at), about, badge.element, source].forEach((content, index) => cells[index].append(content));
+  cells[4].append(...(kind === 'log' ? [words] : forPeople(words)));
   setAttribute(element, 'data-kind', kind);
   setAttribute(element, 'aria-selected', (id === selection.line || (alert !== undefined && alert === selection.alert)) && 'true');
   return element;

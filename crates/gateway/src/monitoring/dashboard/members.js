@@ -3,7 +3,7 @@
 
 import { linkTo } from './address.js';
 import { createBadge } from './badge.js';
-import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, setWords, tableRow } from './dom.js';
 import { bytes, clock, count, duration, list, rate } from './format.js';
 import { isOverdue, remedy } from './lives.js';
 
@@ -112,7 +112,7 @@ function createAbsent({ node }) {
       else if (isOverdue(life, Date.now())) [colour, symbol, words] = ['suspect', '▲', `overdue since ${clock(life.back_by)}: ${remedy(life)}`];
       setAttribute(element, 'data-absent', life.node);
       badge.update(colour, [symbol, life.state], life.since ? ` since ${clock(life.since)}` : '');
-      setText(back, words);
+      setWords(back, words);
     },
   };
 }

@@ -1,80 +1,77 @@
 // @ts-check
-// The moment at which a story opens, and the few lines before it that most likely name the cause. Pure functions.
+// The moment at which a story opens, and the few lines before it. The node chooses those that show the cause of an alert.
 
+import { queryOf } from './address.js';
+import { clock } from './format.js';
+import { getJson, messageOf } from './node.js';
 import { DISKS, LOG_ERRORS } from './trends.js';
 
 /**
  * @import {Line} from './timeline.js'
- * @typedef {{at: number, line?: string, service?: string, series?: string, isLoss: boolean, isMetric: boolean}} Moment `line` is the
- *   id of the log line that was clicked, `service` the name under which the failing program logs, and `series` that of the first plot
+ * @typedef {{at: number, line?: string, key?: string, context: Record<string, any>, series?: string}} Moment `line` is the id of the
+ *   log line that was clicked, `key` and `context` are those of the alert, and `series` is that of the first plot
+ * @typedef {{title: string, lines: Line[], note: string}} Extract what is shown beside the first plot
  */
 
 /** These fit on the first screen of a phone, or beside one plot. */
-const MAX_LINES = 6;
-const MAX_OF_ONE_SORT = 3;
-/** A longer text, such as a traceback, is shortened. The timeline has all of it. */
-const MAX_ROWS = 3;
-const MAX_ROW_CHARACTERS = 300;
+const MAX_LINES = 4;
+const MAX_CHARACTERS = 300;
 
 /**
  * The moment of an address. A search has none, since it asks for the whole period.
  * @param {import('./address.js').Selection} selection
  * @param {import('./alerts.js').Alert | undefined} alert
+ * @param {boolean} isDown whether the host is down
  * @returns {Moment | null}
  */
-export function momentOf({ host, at = '', line, text, severity }, alert) {
+export function momentOf({ host, at = '', line, text, severity }, alert, isDown) {
   if (!Date.parse(at) || text || severity) return null;
   const context = contextOf(alert, host);
-  // The check of a unit may have another name than the unit.
-  const [, checkedUnit] = /; see `journalctl -u '?(.*?)'?`$/.exec(context.output ?? '') ?? [];
-  const service = context.unit ?? checkedUnit ?? context.service ?? (context.of || undefined);
-  const series = context.metric_name ?? (context.mount ? DISKS : service && LOG_ERRORS);
-  return { at: Date.parse(at), line, service, series, isLoss: !line && (!alert || alert.key.startsWith('node_')), isMetric: 'metric_name' in context };
+  const series = context.metric_name ?? (context.mount ? DISKS : (context.unit ?? context.service) && LOG_ERRORS);
+  const key = alert?.key ?? (isDown ? `node_failure:${host}` : undefined);
+  return { at: Date.parse(at), line, key, context, series: typeof series === 'string' ? series : undefined };
 }
 
 /**
- * The texts in the context that an alert has at a host. A program may put any value there.
+ * The context that an alert has at a host. A program may put any value there.
  * @param {import('./alerts.js').Alert | undefined} alert
  * @param {string | undefined} host
- * @returns {Record<string, string | undefined>}
+ * @returns {Record<string, any>}
  */
-export function contextOf(alert, host) {
-  const fields = Object.entries({ ...alert?.context, ...alert?.nodes.find(({ node }) => node === host)?.context });
-  return Object.fromEntries(fields.flatMap(([name, value]) => (typeof value === 'string' ? [[name, value]] : [])));
-}
+export const contextOf = (alert, host) => ({ ...alert?.context, ...alert?.nodes.find(({ node }) => node === host)?.context });
 
 /**
- * The lines that lead to a moment, the most telling first. Of lines that differ only in their numbers, the newest counts.
- * @param {Line[]} lines newest first
+ * Asks the node for the cause of the alert of a moment.
+ * @param {string} host
  * @param {Moment} moment
+ * @returns {Promise<Extract>}
  */
-export function linesBefore(lines, { at, line: clicked, service, isLoss, isMetric }) {
-  const logs = lines.filter((line) => line.kind === 'log' && (!clicked || line.at <= at));
-  const severe = [['error', 'critical'], ['warning']].map((levels) => logs.filter(({ level }) => levels.includes(level)));
-  // systemd only says that a program has failed, and says it after the program has said why.
-  const isOwn = (/** @type {Line} */ line) => isLoss || ((line.isOfService || line.source === service) && line.source !== 'systemd');
-  const own = severe.flat().filter(isOwn);
-  // The last words of a program or a host may have no level.
-  const lastWords = logs.filter((line) => !isMetric && isOwn(line) && line.at > (own[0]?.at ?? 0)).slice(0, MAX_OF_ONE_SORT);
-  const sorts = [logs.filter(({ id }) => id === clicked), own.slice(0, 1), lastWords, own, ...severe];
-  /** @type {Map<string, Line>} */
-  const chosen = new Map();
-  for (const sort of sorts) {
-    const most = Math.min(MAX_LINES, chosen.size + MAX_OF_ONE_SORT);
-    for (const line of sort) {
-      const pattern = `${line.source} ${line.words.replace(/\d+/g, '0')}`;
-      if (chosen.size < most && !chosen.has(pattern)) chosen.set(pattern, { ...line, words: shortened(line.words) });
-    }
+export async function causeOf(host, { at, key, context }) {
+  const none = { title: 'No cause was found', lines: [], note: `The timeline below has all that ${host} has logged.` };
+  if (!key) return none;
+  try {
+    const found = await getJson(`v1/cause?${queryOf({ key, host, at: new Date(at).toISOString(), context: JSON.stringify(context) })}`);
+    /** @type {Line[]} */
+    const lines = found.lines.map((/** @type {{time: string, level: string | null, program: string | null, text: string}} */ line) => (
+      { id: '', at: Date.parse(line.time), kind: 'log', host, node: host, level: line.level ?? '', source: line.program ?? '', words: line.text }
+    ));
+    const note = found.missing.length > 0 ? `No answer from ${host}, which may have more.` : '';
+    if (lines.length === 0) return { ...none, note: note || none.note };
+    return { title: found.shows_cause ? 'Likeliest cause' : `The last lines of ${host}, which need not show a cause`, lines, note };
+  } catch (err) {
+    return { title: 'The logs were not searched', lines: [], note: messageOf(err) };
   }
-  return [...chosen.values()];
 }
 
 /**
- * Keeps the first row of a traceback, its last row, and before that a row that is not indented, such as Java's `Caused by`.
- * @param {string} words
+ * The log line that was clicked, and the lines before it.
+ * @param {import('./past.js').Past} past
+ * @param {Moment} moment
+ * @returns {Extract}
  */
-function shortened(words) {
-  const [first, ...rest] = words.trimEnd().split('\n');
-  const rows = rest.length < MAX_ROWS ? [first, ...rest] : [`${first} …`, ...rest.filter((row, index) => /^\S/.test(row) || index === rest.length - 1).slice(1 - MAX_ROWS)];
-  return rows.map((row) => (row.length > MAX_ROW_CHARACTERS ? `${row.slice(0, MAX_ROW_CHARACTERS)}…` : row)).join('\n');
+export function linesUpTo(past, { at, line: clicked }) {
+  const logs = past.lines.filter((line) => line.kind === 'log' && line.at <= at);
+  const lines = logs.slice(Math.max(0, logs.findIndex(({ id }) => id === clicked))).slice(0, MAX_LINES);
+  const shortened = lines.map((line) => (line.words.length > MAX_CHARACTERS ? { ...line, words: `${line.words.slice(0, MAX_CHARACTERS)}…` } : line));
+  return { title: `Logged up to ${clock(at)}`, lines: shortened, note: past.isLoading && lines.length === 0 ? 'Loading…' : '' };
 }

@@ -11,14 +11,14 @@ import { alertReader, hasText, healthReader, lifeReader, logReader } from './tim
  * @typedef {import('./timeline.js').Line} Line
  * @typedef {import('./timeline.js').Reader} Reader
  * @typedef {{name: string, patterns: string[], filters: import('./address.js').Query, last: number, read: Reader,
- *   until?: number, isExtract?: boolean}} Part an extract adds lines to another part, so nothing is missing where it is cut
+ *   until?: number}} Part
  */
 
 /** The newest lines of each part that are shown. */
 const MAX_LINES = 500;
 /** The newest messages that are read for a part of which few become lines. A week has 20,160 reports of the load. */
 const MAX_MESSAGES = 25_000;
-/** Lines about a failure may be logged this long after its alert, and a traceback this long after its first line. */
+/** Lines about a failure may be logged this long after its alert. */
 const LATE_MS = 5000;
 /** The node may search for long without a match. */
 const SILENCE_MS = 60_000;
@@ -38,23 +38,6 @@ export const logsPart = (filters) => ({ name: 'logs', patterns: ['logging/*'], f
 export const alertsPart = (read) => ({ name: 'alerts', patterns: ['alerts/*'], filters: {}, last: MAX_MESSAGES, read });
 
 /**
- * The logs up to a moment. Errors, and the lines of the failing service, are asked for separately, so that no flood hides them.
- * @param {string} host
- * @param {import('./moment.js').Moment} moment
- * @returns {Part[]}
- */
-function partsBefore(host, { at, service }) {
-  /** @type {(filters: import('./address.js').Query) => Part} */
-  const extract = (filters) => {
-    const part = logsPart({ host, ...filters });
-    const read = (/** @type {import('./timeline.js').Message} */ message) => part.read(message).map((line) => Object.assign(line, { isOfService: 'service' in filters }));
-    return { ...part, read, until: at + LATE_MS, isExtract: true };
-  };
-  const ofService = service ? [{ service, severity: 'error' }, { service }] : [];
-  return [...[...ofService, { severity: 'error' }, { severity: 'warning' }].map(extract), { ...logsPart({ host }), until: at + 1 }];
-}
-
-/**
  * @param {{host: string, text?: string, severity?: string}} selection
  * @param {import('./moment.js').Moment | null} moment
  * @param {Map<string, string>} titles the known alerts of the host, by id
@@ -71,7 +54,7 @@ export function storyParts({ host, text = '', severity }, moment, titles, sample
   const searched = (read) => (message) => read(message).filter((line) => hasText(line, text));
   const last = MAX_MESSAGES;
   return [
-    ...(moment ? partsBefore(host, moment) : [logsPart({ host, text, severity })]),
+    moment ? { ...logsPart({ host }), until: moment.at + (moment.line ? 1 : LATE_MS) } : logsPart({ host, text, severity }),
     alertsPart(searched(alertReader(host, titles))),
     { name: 'stops', patterns: ['lifecycle/node_lifecycle', 'lifecycle/process_lifecycle'], filters: { origin: host }, last, read: searched(lifeReader(host)) },
     { name: 'load', patterns: ['health/cluster:health'], filters: { host }, last, read: sample },
@@ -107,8 +90,7 @@ export class Past {
       if (this.#isClosed) return;
       const lines = (await this.#replay(part)).reverse();
       if (lines.length > MAX_LINES) this.#cut(part, lines[MAX_LINES - 1].at);
-      const known = new Set(this.lines.map(({ id, kind }) => kind === 'log' && id));
-      this.lines = [...this.lines, ...lines.slice(0, MAX_LINES).filter(({ id }) => !known.has(id))].sort((a, b) => b.at - a.at);
+      this.lines = [...this.lines, ...lines.slice(0, MAX_LINES)].sort((a, b) => b.at - a.at);
       this.isLoading = part !== parts.at(-1);
       onPart();
     }
@@ -137,7 +119,7 @@ export class Past {
     return new Promise((resolve) => {
       const end = () => {
         this.#stream?.close();
-        if (seen >= part.last && !part.isExtract) this.#cut(part, oldest);
+        if (seen >= part.last) this.#cut(part, oldest);
         resolve(lines);
       };
       this.#stream = new EventStream(`v1/subscribe?${query}`, {

@@ -1,7 +1,7 @@
 // @ts-check
 // A plot of values over time, in SVG. The style sheet gives it its size and colours.
 
-import { make, makeSvg, setAttribute, setHidden } from './dom.js';
+import { forPeople, make, makeSvg, setAttribute, setHidden } from './dom.js';
 import { amount, axisTime, clock, list } from './format.js';
 
 /**
@@ -29,9 +29,10 @@ export class Plot {
     const levels = levelsOf(drawing);
     const [x, y] = [scale(since, until), scale(levels[levels.length - 1], levels[0])];
     const times = timesOf(since, until);
+    const shownMarks = marks.filter(({ at }) => at >= since && at <= until).sort((a, b) => b.at - a.at);
     this.#svg.replaceChildren(
       makeSvg('path', { d: levels.map((value) => `M0 ${y(value)}H100`).join('') }),
-      ...marks.filter(({ at }) => at <= until).map(({ at, words }) => makeSvg('path', { 'data-series': 'mark', d: `M${x(at)} 0V100` }, makeSvg('title', {}, `${clock(at)} ${words}`))),
+      ...shownMarks.map(({ at, words }) => makeSvg('path', { 'data-series': 'mark', d: `M${x(at)} 0V100` }, makeSvg('title', {}, `${clock(at)} ${words}`))),
       // The first curve lies on top.
       ...curves.map((curve) => createCurve(curve, x, y)).reverse(),
       ...limits.map(({ value, level }) => makeSvg('path', { 'data-limit': level, d: `M0 ${y(value)}H100` })),
@@ -40,6 +41,8 @@ export class Plot {
       ...times.map((at) => placed(make('time', {}, axisTime(at)), x(at), 100)),
       ...levels.map((value) => placed(make('span', {}, amount(value, unit === 'percent' ? unit : '')), 0, y(value))),
       ...limits.map(({ value, level, words }) => placed(make('b', { 'data-limit': level }, words), level === 'critical' ? 0 : 50, y(value))),
+      // Labels for all marks would cover each other, so only the newest has one. The others have tooltips.
+      ...shownMarks.slice(0, 1).map(({ at, words }) => placed(make('b', { 'data-series': 'mark', 'data-right': x(at) < 50 }, ...forPeople(words)), x(at), 0)),
     );
     setAttribute(this.#svg, 'aria-label', `${list(curves.map(({ name }) => name))} from ${clock(since)} to ${clock(until)}`);
     this.element.onpointermove = this.element.onpointerdown = (event) => this.#point(event, drawing, x, y);

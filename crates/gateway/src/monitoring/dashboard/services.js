@@ -3,7 +3,7 @@
 
 import { linkTo } from './address.js';
 import { createBadge } from './badge.js';
-import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, setWords, tableRow } from './dom.js';
 import { clock, count, list, plural, tagsText } from './format.js';
 import { getJson, messageOf } from './node.js';
 
@@ -172,7 +172,7 @@ function createHost() {
       setText(tags, tagsText(host.tags));
       const shown = Object.entries(host.details ?? {}).filter(([key]) => key !== 'interval_ms');
       const words = shown.map(([key, value]) => (key === 'output' ? String(value) : `${key}: ${JSON.stringify(value)}`));
-      setText(details, host.last_report === null ? `${host.reporting_node} does not answer` : words.join(', '));
+      setWords(details, host.last_report === null ? `${host.reporting_node} does not answer` : words.join(', '));
     },
   };
 }

@@ -3,17 +3,17 @@
 
 import { linkTo, periodAround, periodOf } from './address.js';
 import { alertLook, createBadge } from './badge.js';
-import { Children, bodyOf, byId, make, setAttribute, setHidden, setText } from './dom.js';
+import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, setWords } from './dom.js';
 import { clock, duration, list, plural } from './format.js';
 import { HostPlots } from './host_plots.js';
 import { createLine, showLines } from './lines.js';
 import { drawLoad } from './load_plot.js';
-import { contextOf, linesBefore, momentOf } from './moment.js';
+import { causeOf, contextOf, linesUpTo, momentOf } from './moment.js';
 import { getJson, messageOf } from './node.js';
 import { Past, alertsPart, storyParts } from './past.js';
 import { recall } from './recall.js';
 import { SelectionForm } from './selection_form.js';
-import { alertReader, toldWords } from './timeline.js';
+import { alertReader } from './timeline.js';
 import { LOG_ERRORS } from './trends.js';
 
 /**
@@ -24,6 +24,7 @@ import { LOG_ERRORS } from './trends.js';
 
 /** Further alerts of the host are only in the timeline. */
 const MAX_ALERTS = 5;
+const LOADING = { title: 'Looking for the cause…', lines: [], note: '' };
 
 export class Story {
   /** @type {Selection | null} */
@@ -32,6 +33,8 @@ export class Story {
   #past = null;
   /** @type {{id: string, host: string, alert: Alert} | null} the alert of the last link that the node did not list */
   #recalled = null;
+  /** @type {import('./moment.js').Extract} the cause of the alert at the moment of the address */
+  #cause = LOADING;
   #form = new SelectionForm('story');
   #plots = new HostPlots();
   #hostNames = new Children(byId('story-hosts'), (/** @type {string} */ value) => ({ element: make('option', { value }), update() {} }));
@@ -58,7 +61,7 @@ export class Story {
     /** @type {import('./load_plot.js').Sample[]} */
     const samples = [];
     const draw = () => this.#draw(past, samples, selection);
-    [this.#selection, this.#past] = [selection, past];
+    [this.#selection, this.#past, this.#cause] = [selection, past, LOADING];
     setText(byId('story-title'), `Story of ${host}`);
     this.#form.fill(selection);
     this.#plots.clear();
@@ -67,7 +70,15 @@ export class Story {
     await this.#alerts.load();
     await this.#recall(selection);
     if (given.since) {
-      await past.load(storyParts(selection, this.#momentOf(selection), new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
+      const moment = this.#momentOf(selection);
+      if (moment && !moment.line) {
+        causeOf(host, moment).then((cause) => {
+          if (this.#selection !== selection) return;
+          this.#cause = cause;
+          showMoment(moment, cause, selection);
+        });
+      }
+      await past.load(storyParts(selection, moment, new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
     } else {
       const link = linkTo('story', { ...selection, ...(await this.#defaultsOf(selection)) });
       // The page is closed only a moment after the address has changed.
@@ -93,7 +104,8 @@ export class Story {
     const shown = alerts.filter((alert, index) => index < MAX_ALERTS || isChosen(alert));
     // At a moment, other alerts must not push its cause off the first screen.
     const isOnTop = (/** @type {Alert} */ alert) => !this.#selection?.at || isChosen(alert);
-    const rows = shown.map((alert) => ({ ...alert, host }));
+    const rows = shown.map((alert) => ({ ...alert, host, isAboveCause: Boolean(this.#selection?.at) && isChosen(alert) }));
+    setText(byId('story-told'), rows.filter(({ isAboveCause }) => isAboveCause).map(toldOf).join(''));
     this.#alertRows.show(rows.filter(isOnTop), (alert) => alert.alert_id);
     this.#otherAlertRows.show(rows.filter((alert) => !isOnTop(alert)), (alert) => alert.alert_id);
     setText(byId('story-more'), alerts.length > shown.length ? `and ${plural(alerts.length - shown.length, 'more alert')}` : '');
@@ -125,7 +137,8 @@ export class Story {
 
   /** @param {Selection} selection */
   #momentOf(selection) {
-    return momentOf(selection, this.#known().find(({ alert_id: id }) => id === selection.alert));
+    const alert = this.#known().find(({ alert_id: id }) => id === selection.alert);
+    return momentOf(selection, alert, this.#mesh.lives.get(selection.host)?.state === 'down');
   }
 
   /** @param {string} host */
@@ -166,7 +179,7 @@ export class Story {
     const until = drawLoad(samples, marks, past);
     showLines('story', past, selection);
     const moment = this.#momentOf(selection);
-    showMoment(moment, past, selection);
+    showMoment(moment, moment?.line ? linesUpTo(past, moment) : this.#cause, selection);
     const ofAlerts = this.#alertsOf(host).map(({ context }) => context.metric_name);
     if (!past.isLoading) this.#plots.load({ host, since, until, marks, first: [moment?.series, ...ofAlerts], hasMoment: moment !== null });
   }
@@ -193,18 +206,17 @@ async function raisedAt({ node: first, nodes, raised_at: raised, last_seen: seen
 
 /**
  * @param {import('./moment.js').Moment | null} moment
- * @param {Past} past
+ * @param {import('./moment.js').Extract} extract
  * @param {Selection} selection
  */
-function showMoment(moment, past, selection) {
+function showMoment(moment, { title, lines, note }, selection) {
   for (const id of ['story-moment', 'story-later']) setHidden(byId(id), moment === null);
   // The cause of a full disk is in its plot, and that of logged errors is in their lines.
   setAttribute(byId('story-plots'), 'data-plot-leads', Boolean(moment?.series) && moment?.series !== LOG_ERRORS);
   if (moment === null) return;
-  const lines = linesBefore(past.lines, moment);
-  setText(byId('story-moment-title'), `Logged up to ${clock(moment.at)}, likeliest cause first`);
+  setText(byId('story-moment-title'), title);
   bodyOf('story-before').replaceChildren(...lines.map((line) => createLine('story', line, selection)));
-  setText(byId('story-moment-note'), lines.length > 0 ? '' : past.isLoading ? 'Loading…' : `No error or warning was found. ${past.missing().join(' ')}`);
+  setText(byId('story-moment-note'), note);
   setAttribute(byId('story-later'), 'href', linkTo('story', { ...selection, at: null }));
 }
 
@@ -212,33 +224,42 @@ function showMoment(moment, past, selection) {
 const isAbout = ({ node, nodes }, host) => node === host || nodes.some((affected) => affected.node === host);
 
 /**
- * An alert that the host has now, with who was told.
+ * Who was told of an alert at a host, in one short line. The timeline has each attempt.
+ * @param {Alert & {host: string}} alert
+ */
+function toldOf({ host, notifications = [], context }) {
+  const pages = notifications.filter(({ notice, nodes }) => ['trigger', 'update'].includes(notice) && nodes.includes(host));
+  const sent = pages.filter(({ status }) => status === 'sent');
+  const told = [...new Set(sent.map(({ recipient }) => recipient))];
+  const untold = [...new Set(pages.map(({ recipient }) => recipient))].filter((recipient) => !told.includes(recipient));
+  const parts = [told.length > 0 && `Told: ${list(told)}, at ${clock(sent[0].timestamp)}.`, untold.length > 0 && `Not told: ${list(untold)}.`];
+  return parts.filter(Boolean).join(' ') || (context?.paged_as ? `Part of the alert ${context.paged_as}.` : 'No page is on record.');
+}
+
+/**
+ * An alert that the host has now.
  * @param {Actions} actions
  */
 function createAlert(actions) {
   const buttons = actions.createButtons();
   const [badge, title, facts] = [createBadge(), make('strong'), make('span', { class: 'muted' })];
-  const output = make('code');
+  const output = make('samp');
   return {
     element: make('li', {}, badge.element, title, output, facts, buttons.element),
-    /** @param {Alert & {host: string}} alert */
+    /** @param {Alert & {host: string, isAboveCause: boolean}} alert */
     update(alert) {
-      const { host, notifications = [], context } = alert;
-      const pages = notifications.filter(({ notice, nodes }) => ['trigger', 'update'].includes(notice) && nodes.includes(host));
-      // For each recipient the first page that was sent, or else the last attempt.
-      const sent = pages.filter(({ status }) => status === 'sent').reverse();
-      const telling = [...new Map([...pages, ...sent].map((page) => [page.recipient, page])).values()];
-      const untold = context?.paged_as ? `part of the alert ${context.paged_as}` : 'no page is on record';
-      const told = list(telling.map((page) => `${toldWords(page)} at ${clock(page.timestamp)}`)) || untold;
+      const { host } = alert;
       const isOver = alert.state === 'cleared' || alert.nodes?.some(({ node, recovered }) => node === host && recovered);
       const taken = alert.acknowledged_by ? `acknowledged by ${alert.acknowledged_by}` : 'not acknowledged';
+      const words = contextOf(alert, host).output;
       badge.update(...alertLook(alert.severity, isOver));
-      setText(output, contextOf(alert, host).output ?? '');
+      setWords(output, typeof words === 'string' ? words : '');
       buttons.update([alert]);
-      setText(title, alert.nodes.find(({ node }) => node === host && host !== alert.node)?.title ?? alert.title);
+      setWords(title, alert.nodes.find(({ node }) => node === host && host !== alert.node)?.title ?? alert.title);
       // The list has only the time of the host that has failed first.
       const raised = alert.nodes.length > 1 ? `one alert for ${plural(alert.nodes.length, 'host')}` : `raised at ${clock(alert.raised_at)}`;
-      setText(facts, `${raised}; ${told}; ${isOver ? alert.ending ?? 'over' : taken}${Object.hasOwn(alert.silenced ?? {}, host) ? '; silenced' : ''}`);
+      const state = `${raised}; ${isOver ? alert.ending ?? 'over' : taken}${Object.hasOwn(alert.silenced ?? {}, host) ? '; silenced' : ''}`;
+      setText(facts, alert.isAboveCause ? state : `${state}. ${toldOf(alert)}`);
     },
   };
 }

@@ -4,8 +4,8 @@
 /**
  * @typedef {{id: string, event: string, timestamp: string, originating_node: string, reporting_node: string, payload: any,
  *   record?: {text: string, level: string | null, program: string | null, time?: string, matched?: string, continues?: boolean}}} Message
- * @typedef {{id: string, at: number, kind: string, host: string, node: string, level: string, source: string, words: string, alert?: string,
- *   isOfService?: boolean}} Line `host` is its origin, and `node` has published it
+ * @typedef {{id: string, at: number, kind: string, host: string, node: string, level: string, source: string, words: string, alert?: string}} Line
+ *   `host` is its origin, and `node` has published it
  * @typedef {(message: Message) => Line[]} Reader takes the messages of one replay, oldest first
  */
 
@@ -111,7 +111,7 @@ export const lifeReader = (host) => (message) => {
  * Such as `on-call was told of the alert`.
  * @param {{recipient: string, notice: string, status: string, error_reason?: string | null}} notification
  */
-export function toldWords({ recipient, notice, status, error_reason: reason }) {
+function toldWords({ recipient, notice, status, error_reason: reason }) {
   const what = NOTICES.get(notice) ?? 'the alert';
   if (status === 'sent' || status === 'delivered') return `${textOf(recipient)} was told of ${what}`;
   return `${textOf(recipient)} was not told of ${what} (${textOf(reason ?? status)})`;

@@ -1,7 +1,7 @@
 // @ts-check
 // What is wrong: the problems at the top of the overview, and their number in the header and the title of every page.
 
-import { Children, byId, make, setAttribute, setHidden, setText } from './dom.js';
+import { Children, byId, forPeople, make, setAttribute, setHidden, setText, setWords } from './dom.js';
 import { findings, linkOf, sentence, worstOf } from './findings.js';
 import { clock, count, duration, plural } from './format.js';
 import { messageOf, request } from './node.js';
@@ -124,23 +124,21 @@ function createFinding(actions) {
   const [summary, parts] = [make('summary'), make('div')];
   const [details, partRows] = [make('details', { class: 'muted' }, summary, parts), new Children(parts, createPart)];
   const element = make('li', {}, shape, make('div', {}, link, ' ', time, ' ', note, details), buttons.element);
-  let remedy = '';
   return {
     element,
     /** @param {Row} row */
     update({ finding, since, alerts }) {
       setAttribute(element, 'data-level', finding.level);
       setText(shape, SYMBOLS[finding.level]);
-      setText(link, finding.words);
+      setWords(link, finding.words);
       setAttribute(link, 'href', finding.link);
       setText(time, since);
-      if (remedy !== finding.note) note.replaceChildren(...withCommands(finding.note));
-      remedy = finding.note;
+      setWords(note, finding.note);
       const following = finding.causes.flatMap((cause) => cause.slice(1));
       // The alert of a service has one key for all hosts. Silencing a dead host must not silence its services on living hosts.
       buttons.update(alerts, following.some(({ kind }) => kind === 'service_health_failure' || kind === 'service_degraded'));
       setHidden(details, following.length === 0);
-      setText(summary, `Part of this problem: ${following[0]?.words}${following.length > 1 ? ` (and ${count(following.length - 1)} more)` : ''}`);
+      setWords(summary, `Part of this problem: ${following[0]?.words}${following.length > 1 ? ` (and ${count(following.length - 1)} more)` : ''}`);
       partRows.show(following, (problem) => `${problem.key} ${problem.words} ${problem.remedy} ${problem.alert_id}`);
     },
   };
@@ -151,12 +149,6 @@ function createFinding(actions) {
  * @param {Problem} problem
  */
 function createPart(problem) {
-  const advice = problem.check === 'streams' ? withCommands(`To do: ${sentence(problem.remedy)}`) : [];
-  return { element: make('p', {}, make('a', { href: linkOf(problem) }, sentence(problem.words)), ...advice), update() {} };
+  const advice = problem.check === 'streams' ? forPeople(`To do: ${sentence(problem.remedy)}`) : [];
+  return { element: make('p', {}, make('a', { href: linkOf(problem) }, ...forPeople(sentence(problem.words))), ...advice), update() {} };
 }
-
-/**
- * Shows the commands in a text as code. Backticks inside the quotes of a command belong to a name, and stay.
- * @param {string} text
- */
-const withCommands = (text) => text.split(/`((?:[^`'\\]|\\.|'[^']*')+)`/).map((part, index) => (index % 2 === 1 ? make('code', {}, part) : part));

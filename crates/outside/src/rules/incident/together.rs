@@ -183,6 +183,7 @@ mod tests {
 
     use super::*;
     use crate::rules::incident::tests::{RULE, affected, alert};
+    use crate::rules::sequel::Trouble;
 
     #[derive(Default)]
     struct Service {
@@ -281,6 +282,15 @@ mod tests {
             ("A B C", "acknowledge c"),
             ("A a2! B C", "trigger a"),
         ]);
+    }
+
+    #[test]
+    fn a_worse_alert_of_one_cause_replaces_the_incident_that_nobody_has_answered() {
+        let mut service = Service::default();
+        assert_eq!([service.told("a"), service.told("a a2!")], ["trigger a", "trigger a"]);
+        let [old, new] = [0, 1].map(|index| Trouble::of_incident(&service.known[index]));
+        assert!(old.goes_on_as(&new));
+        assert_eq!([service.told("a a2!"), service.told("a a2!")], ["resolve a", ""]);
     }
 
     #[test]

@@ -75,10 +75,7 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
                 Some(Sequel::Unpaged(words)) => {
                     ('🟠', format!("The problem goes on, without a page: {}", plain(&words)))
                 }
-                None => (
-                    '🟢',
-                    format!("The problem is over{}.", after(incident).unwrap_or_default()),
-                ),
+                None => ('🟢', "The problem is over.".to_owned()),
             };
             (format!("{light} {state} (was: {what})"), Some(last))
         }
@@ -127,6 +124,9 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
     let nodes = Some(nodes).filter(|nodes| !nodes.is_empty());
     let nodes = nodes.map_or_else(|| incident.node.clone(), |nodes| named(&nodes));
     let nodes = lost_with_zone(incident).unwrap_or(nodes);
+    let lasted = lasted(incident)
+        .filter(|_| *event == Event::Resolve)
+        .unwrap_or_default();
     let is_unanswered =
         *event == Event::Trigger && incident.acknowledged_by.is_none() && incident.level() > Level::Level1;
     let unanswered = if is_unanswered {
@@ -135,7 +135,7 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
         ""
     };
     let words = format!(
-        "{since} {}. Affected: {nodes}.{unanswered}",
+        "{since} {}. Affected: {nodes}.{unanswered}{lasted}",
         plain(&incident.raised_at.to_string())
     );
     match own_kind(incident) {
@@ -144,14 +144,18 @@ fn when_and_where(Notice { event, incident }: &Notice) -> String {
     }
 }
 
-/// How long a problem has lasted, such as ` after 2 h 5 min`.
-fn after(incident: &Incident) -> Option<String> {
-    let seconds = incident.ended_at()?.since(incident.raised_at).as_secs();
+/// A sentence on how long a problem has lasted, if it is over.
+fn lasted(incident: &Incident) -> Option<String> {
+    let seconds = incident
+        .ended_at()
+        .filter(|_| incident.sequel().is_none())?
+        .since(incident.raised_at)
+        .as_secs();
     Some(match (seconds / 3600, seconds / 60 % 60) {
-        (0, 0) => format!(" after {seconds} s"),
-        (0, minutes) => format!(" after {minutes} min"),
-        (hours @ ..48, minutes) => format!(" after {hours} h {minutes} min"),
-        (hours, _) => format!(" after {} days", hours / 24),
+        (0, 0) => format!(" It lasted {seconds} s."),
+        (0, minutes) => format!(" It lasted {minutes} min."),
+        (hours @ ..48, minutes) => format!(" It lasted {hours} h {minutes} min."),
+        (hours, _) => format!(" It lasted {} days.", hours / 24),
     })
 }
 
@@ -343,10 +347,7 @@ mod tests {
             "🟠 UPDATE: it fails on c\nNo longer affected: a, b."
         );
         let end = told(Event::Resolve);
-        assert!(
-            end.contains("Affected: a, b, c.") && end.ends_with("is over after 2 h 5 min."),
-            "{end}"
-        );
+        assert!(end.contains("Affected: a, b, c. It lasted 2 h 5 min."), "{end}");
     }
 
     #[test]
