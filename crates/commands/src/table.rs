@@ -51,6 +51,29 @@ pub(crate) fn render_unsplit(columns: Columns, rows: &[Value], paint: Paint, wid
     }
 }
 
+/// Formats each row as one line. Columns that do not fit beside the earlier ones are left out, and the column `text` is cut.
+pub(crate) fn render_lines(columns: Columns, text: &str, rows: &[Value], paint: Paint, width: usize) -> String {
+    let (mut columns, mut free) = (columns.of(rows), width + GAP.len());
+    columns.retain(|column| {
+        let most = if column.cells[0] == text {
+            2 * MIN_TEXT_WIDTH
+        } else {
+            width
+        };
+        let left = free.checked_sub(column.widest.min(most) + GAP.len());
+        left.inspect(|left| free = *left).is_some()
+    });
+    for column in columns.iter_mut().filter(|column| column.cells[0] == text) {
+        let most = 2 * MIN_TEXT_WIDTH + free;
+        let cut = |cell: &String| match cell.width() <= most {
+            true => cell.clone(),
+            false => broken(cell, most - 1).swap_remove(0) + "…",
+        };
+        *column = TextColumn::new(text, column.cells[1..].iter().map(cut).collect(), false);
+    }
+    side_by_side(&Vec::from_iter(&columns), None, &|_| None, paint, usize::MAX)
+}
+
 /// Formats each row as a block of lines, with the title of a column and its value in each.
 pub(crate) fn render_blocks(columns: Columns, rows: &[Value], paint: Paint, width: Option<usize>) -> String {
     blocks(&columns.of(rows), paint, width.unwrap_or(usize::MAX))

@@ -11,14 +11,16 @@ use serde_json::{Value, json};
 use crate::ask::{Method, NodeOptions, print_table};
 use crate::facts;
 use crate::failure::{Failure, print_stderr};
-use crate::output::{self, Format, printable};
+use crate::output::{self, Format, Paint, printable};
 use crate::runtime::block_on;
 use crate::service_list::{TagOptions, tags_text};
-use crate::table::Columns;
+use crate::table::{Columns, render_lines};
 
 const MEMBERS: Columns = Columns("NODE EPOCH ADDRESS STATE IN OUT VERSION");
-/// The columns of `members` on a terminal, whose reader wants to know first which node is unwell, and why.
-const MEMBERS_FOR_PEOPLE: Columns = Columns("NODE STATE PROBLEMS ADDRESS IN OUT VERSION EPOCH");
+/// The columns of `members` on a terminal, whose reader wants to know first which node is unwell, and why. The last columns
+/// are the first to be left out in a narrow terminal.
+const MEMBERS_FOR_PEOPLE: (&str, &str) = ("NODE STATE PROBLEMS ADDRESS", "VERSION IN OUT EPOCH");
+const ALL_MEMBERS_FOR_PEOPLE: (&str, &str) = ("NODE ZONE STATE ADDRESS", "VERSION IN OUT EPOCH");
 /// The columns of `members --all`.
 const ALL_MEMBERS: Columns = Columns("NODE ZONE EPOCH ADDRESS STATE IN OUT VERSION");
 /// Further columns of `members` on a terminal, each with its field. A column is shown if any member has the field.
@@ -101,11 +103,6 @@ impl Members {
                     .zip(row.get("zone"))
                     .is_none_or(|(own, theirs)| own == theirs)
             });
-            let columns = match output::columns() {
-                _ if self.all => ALL_MEMBERS,
-                Some(_) => MEMBERS_FOR_PEOPLE,
-                None => MEMBERS,
-            };
             let is_alone = rows.len() == 1;
             let Roster {
                 members,
@@ -117,14 +114,22 @@ impl Members {
                 true => lives.all.iter().collect(),
                 false => lives.near().collect(),
             };
-            if output::columns().is_some() {
+            if let Some(width) = output::columns() {
                 add_lives(&mut rows, &shown, lives.at);
                 self.add_tags(&mut rows, &hosts, |tags| tags_text(tags).map(Value::from));
-                print_table(with_further_columns(columns, &rows), &rows)?;
+                let columns = with_further_columns(
+                    if self.all {
+                        ALL_MEMBERS_FOR_PEOPLE
+                    } else {
+                        MEMBERS_FOR_PEOPLE
+                    },
+                    &rows,
+                );
+                output::write(render_lines(columns, "PROBLEMS", &rows, Paint::for_stdout(), width))?;
             } else {
                 let notes = mark_parting(&mut rows, &shown, lives.at);
                 self.add_tags(&mut rows, &hosts, |_| None);
-                print_table(columns, &rows)?;
+                print_table(if self.all { ALL_MEMBERS } else { MEMBERS }, &rows)?;
                 notes.iter().for_each(|note| print_stderr(printable(note)));
             }
             if zone.is_some() {
@@ -253,11 +258,15 @@ fn add_lives(rows: &mut Vec<Value>, lives: &[&ListedLife], now: Timestamp) {
     }
 }
 
-fn with_further_columns(columns: Columns, rows: &[Value]) -> Columns {
+fn with_further_columns((first, last): (&str, &str), rows: &[Value]) -> Columns {
     let used = IF_ANY
         .iter()
         .filter(|(_, field)| rows.iter().any(|row| !row[*field].is_null()));
-    let titles: Vec<&str> = [columns.0].into_iter().chain(used.map(|(title, _)| *title)).collect();
+    let titles: Vec<&str> = [first]
+        .into_iter()
+        .chain(used.map(|(title, _)| *title))
+        .chain([last])
+        .collect();
     // The command prints one table, and ends.
     Columns(titles.join(" ").leak())
 }
@@ -362,7 +371,7 @@ mod tests {
     #[test]
     fn a_terminal_gets_rows_for_absent_members_and_only_columns_with_values() {
         let (mut rows, lives) = listed();
-        assert_eq!(with_further_columns(Columns("NODE"), &rows).0, "NODE");
+        assert_eq!(with_further_columns(("NODE", "EPOCH"), &rows).0, "NODE EPOCH");
         add_lives(&mut rows, &Vec::from_iter(lives.near()), lives.at);
         assert_eq!(states(&rows), ["self, retiring", "stopping", "stopped"]);
         assert_eq!(rows[2]["since"], "3m ago");
@@ -370,7 +379,10 @@ mod tests {
             rows[2]["problems"],
             json!(["overdue by 2m", "start it, or run `bellwether forget c`"])
         );
-        assert_eq!(with_further_columns(Columns("NODE"), &rows).0, "NODE SINCE DOMAIN");
+        assert_eq!(
+            with_further_columns(("NODE", "EPOCH"), &rows).0,
+            "NODE SINCE DOMAIN EPOCH"
+        );
     }
 
     #[test]

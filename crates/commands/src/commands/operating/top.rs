@@ -165,20 +165,29 @@ impl Top {
         mesh.judge(now);
         let rows = state.arrange(state.view.rows(&mesh, false, now));
         print_stderr(summary(&mesh, now));
-        for problem in &mesh.judgement.problems {
-            let level = if problem.severity == Severity::Info {
-                "note"
-            } else {
-                "warning"
+        let width = output::columns();
+        // A person needs only the causes. Scripts know two levels.
+        for problem in mesh
+            .judgement
+            .problems
+            .iter()
+            .filter(|problem| width.is_none() || problem.follows.is_none())
+        {
+            let level = match problem.severity {
+                Severity::Info => "note",
+                severity if width.is_some() => severity.name(),
+                _ => "warning",
             };
             let to_do = problem
                 .own_remedy()
                 .map(|remedy| format!(" To do: {remedy}"))
                 .unwrap_or_default();
-            let line = format!("{level}: {problem}.{to_do} [{}] ({})", problem.key, problem.severity);
+            let line = match width {
+                Some(_) => format!("{level}: {problem}.{to_do}"),
+                None => format!("{level}: {problem}.{to_do} [{}] ({})", problem.key, problem.severity),
+            };
             print_stderr(output::printable(&line));
         }
-        let width = output::columns();
         let columns = state.view.table(&rows, width.is_some());
         let colour = |row: usize| match rows[row].health {
             Health::Fine => None,
