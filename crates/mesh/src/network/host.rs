@@ -7,6 +7,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_protocol::own_address::{HostAddress, for_guests};
 use futures_core::future::BoxFuture;
@@ -25,6 +26,8 @@ const NOWHERE: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 254)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1)),
 ];
+/// A datagram within a host has usually arrived when it is sent.
+const ARRIVES_WITHIN: Duration = Duration::from_millis(10);
 /// Any port: a route does not depend on it.
 const SOME_PORT: u16 = 9;
 
@@ -52,7 +55,7 @@ pub trait SocketFactory: Send + Sync + fmt::Debug {
         true
     }
 
-    /// The address from which the host sends to `_to`; `None` without a route. Sends nothing.
+    /// The address from which the host sends to `_to`; `None` without a route.
     fn source_for(&self, _to: SocketAddr) -> Option<IpAddr> {
         None
     }
@@ -161,9 +164,19 @@ impl SocketFactory for UdpSockets {
             || if_addrs::get_if_addrs().map_or(true, |listed| listed.iter().any(|interface| interface.ip() == ip))
     }
 
-    /// Names the stable address in place of a temporary one.
+    /// Names the stable address in place of a temporary one, and the host's outward address in place of that of a balancer.
     fn source_for(&self, to: SocketAddr) -> Option<IpAddr> {
-        match kernel_source(to)? {
+        let mut source = kernel_source(to)?;
+        if source == to.ip()
+            && !source.is_loopback()
+            && let Some(nowhere) = NOWHERE.into_iter().find(|ip| ip.is_ipv6() == to.is_ipv6())
+            && let Some(outward) = kernel_source((nowhere, SOME_PORT).into())
+            && outward != source
+            && is_redirected(to)
+        {
+            source = outward;
+        }
+        match source {
             IpAddr::V6(source) if temporary_addresses().contains(&source) => {
                 let prefix = |ip: Ipv6Addr| ip.to_bits() >> 64;
                 let mut stable = self.addresses().into_iter().map(|address| address.ip);
@@ -179,6 +192,17 @@ fn kernel_source(to: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind(any_port_for(to)).ok()?;
     socket.connect(to).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+/// Whether a datagram for an address of this host goes elsewhere. kube-proxy puts the address of each Service on every host.
+fn is_redirected(own: SocketAddr) -> bool {
+    // If the port is taken, a node listens there.
+    let Ok(socket) = UdpSocket::bind(own) else { return false };
+    let sending = socket
+        .set_read_timeout(Some(ARRIVES_WITHIN))
+        .and_then(|()| UdpSocket::bind(any_port_for(own)));
+    // Another node ignores an empty datagram.
+    sending.and_then(|sending| sending.send_to(&[], own)).is_ok() && socket.recv(&mut [0]).is_err()
 }
 
 /// The address to bind for sending to `to` from any address and a free port.

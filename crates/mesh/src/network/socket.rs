@@ -75,8 +75,10 @@ impl MeshSocket {
     }
 
     /// A datagram that cannot be sent counts as lost on the way. Any error but a full socket would end its connection.
+    ///
+    /// It is not marked as capable of ECN: some lines drop such packets, and quinn would go on marking them.
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        match self.inner.try_send(transmit) {
+        match self.inner.try_send(&Transmit { ecn: None, ..*transmit }) {
             Err(err) if err.kind() != io::ErrorKind::WouldBlock => {
                 self.failures.record(transmit.destination, &err);
                 Ok(())
@@ -183,6 +185,7 @@ mod tests {
         }
 
         fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+            assert_eq!(transmit.ecn, None);
             self.0.lock().push(transmit.contents.len());
             Ok(())
         }
@@ -213,7 +216,7 @@ mod tests {
             let contents = vec![0; packets * size];
             let transmit = Transmit {
                 destination: SocketAddr::from(([127, 0, 0, 1], 2)),
-                ecn: None,
+                ecn: Some(quinn::udp::EcnCodepoint::Ect0),
                 contents: &contents,
                 segment_size: (packets > 1).then_some(size),
                 src_ip: None,

@@ -231,8 +231,7 @@ impl Controller for Window {
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
         if is_persistent {
             (self.periods, self.cubic) = (Default::default(), new_cubic(now, self.mtu));
-        } else if lost_bytes == 0 || self.is_buffer_in_use() {
-            // Without lost bytes, a router has marked a packet (ECN).
+        } else if self.is_buffer_in_use() {
             self.cubic.on_congestion_event(now, sent, false, lost_bytes);
         }
         let [present, _] = &mut self.periods;
