@@ -69,6 +69,8 @@ pub struct Broker {
     catches_up_since: Option<Duration>,
     /// Whether the replays made through this handle [read history](Self::reading_history).
     reads_history: bool,
+    /// Whether these subscriptions are answered before other nodes have confirmed them.
+    answers_at_once: bool,
 }
 
 /// What a subscription of an application's user may take of the limits that all clients share.
@@ -147,6 +149,7 @@ impl Broker {
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
+            answers_at_once: false,
         }
     }
 
@@ -162,6 +165,7 @@ impl Broker {
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
+            answers_at_once: false,
         }
     }
 
@@ -176,6 +180,7 @@ impl Broker {
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
+            answers_at_once: false,
         }
     }
 
@@ -189,6 +194,20 @@ impl Broker {
     /// Set if this handle is [for a user](Self::for_user).
     pub fn user(&self) -> Option<&UserShare> {
         self.user.as_deref()
+    }
+
+    /// Returns this broker for subscriptions that do not wait for other nodes. They [catch up](Self::catching_up) instead.
+    #[must_use]
+    pub fn answering_at_once(self, answers_at_once: bool) -> Self {
+        Self {
+            answers_at_once,
+            ..self
+        }
+    }
+
+    /// See [`answering_at_once`](Self::answering_at_once).
+    pub fn answers_at_once(&self) -> bool {
+        self.answers_at_once
     }
 
     /// Returns this broker for subscriptions with a scope.

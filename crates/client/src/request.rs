@@ -69,7 +69,10 @@ impl Client {
     pub async fn inbox(&self) -> Result<Inbox, SubscribeError> {
         let name = format!("{INBOX_LEVEL}:{:032x}", rand::random::<u128>());
         let pattern = Pattern::new(&format!("{name}:*")).map_err(|_| SubscribeError::NoPattern)?;
-        let answers = self.subscribe([(INBOX_INSTANCE, pattern)]).open().await?;
+        let mut subscribe = self.subscribe([(INBOX_INSTANCE, pattern)]);
+        // Most nodes take no part in a request.
+        subscribe.waits_for_nodes = false;
+        let answers = subscribe.open().await?;
         Ok(Inbox {
             client: self.clone(),
             name,

@@ -65,6 +65,7 @@ impl Client {
             parameters: Vec::new(),
             reconnects: true,
             tells_of_lost_nodes: false,
+            waits_for_nodes: true,
         }
     }
 }
@@ -81,6 +82,8 @@ pub struct Subscribe {
     parameters: Vec<(&'static str, String)>,
     reconnects: bool,
     tells_of_lost_nodes: bool,
+    /// Whether it waits for the other nodes to confirm it. If not, their messages follow all the same.
+    pub(crate) waits_for_nodes: bool,
 }
 
 impl Subscribe {
@@ -327,6 +330,10 @@ async fn connect(subscribe: Subscribe, cursor: Option<Cursor>) -> Result<EventSt
     let mut request = Request::get(query.as_str());
     if let Some(cursor) = cursor.or(given) {
         request = request.header(LAST_EVENT_ID, cursor.as_str());
+    }
+    if !subscribe.waits_for_nodes {
+        // Unlike a parameter, a header does no harm at a node that does not know it.
+        request = request.header("prefer", "wait=0");
     }
     EventStream::open(&subscribe.client, request).await
 }

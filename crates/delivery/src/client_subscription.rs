@@ -87,6 +87,8 @@ pub struct SubscriptionFilter {
     pub scope: SubscriptionScope,
     /// Only messages that the nodes have without their history.
     pub skips_history: bool,
+    /// Whether it begins before other nodes have confirmed it.
+    pub answers_at_once: bool,
     /// Not the messages of its own connection. The listener [leaves these out](ClientSubscription::skips_own).
     pub skips_own: bool,
     /// Only the matches of this search.

@@ -151,6 +151,12 @@ impl Mesh {
         replay::start(self, source, request, replays)
     }
 
+    /// Whether this node is closing its links.
+    #[doc(hidden)]
+    pub fn is_leaving(&self) -> bool {
+        self.shared.is_leaving.load(Ordering::Relaxed)
+    }
+
     /// Time since the mesh was started. [`has_capacity`](Self::has_capacity) and the broker use this clock.
     pub fn uptime(&self) -> Duration {
         self.shared.started.elapsed()

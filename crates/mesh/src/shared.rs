@@ -120,6 +120,8 @@ pub(crate) struct Shared {
     pub(crate) known_changed: watch::Sender<()>,
     /// Whether the coming stop is for good, so that this node and its members forget each other.
     pub(crate) leaves_for_good: AtomicBool,
+    /// Set once this node has begun to close its links, for its stop.
+    pub(crate) is_leaving: AtomicBool,
     pub(crate) duplicates: Mutex<Duplicates>,
     pub(crate) reported_duplicates: OnceLock<admission::ReportedDuplicates>,
     pub(crate) started: Instant,

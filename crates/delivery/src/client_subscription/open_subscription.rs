@@ -97,7 +97,7 @@ impl OpenSubscription {
             let mut options = SubscribeOptions::default();
             (options.from, options.client) = (from, session.client().cloned());
             (options.severity, options.scope) = (filter.severity, filter.scope);
-            options.reads_history = !filter.skips_history;
+            (options.reads_history, options.answers_at_once) = (!filter.skips_history, filter.answers_at_once);
             let (node, user) = (node.clone(), session.user().map(|user| share_of(node, user)));
             let search = filter.search.clone().map(|search| (*search, session.caller().clone()));
             waiting.spawn(async move {
@@ -145,7 +145,7 @@ impl OpenSubscription {
     /// Returns whether the reach has changed.
     fn update_report(&mut self) -> bool {
         // The last report stays when the node stops, and so reaches no other.
-        if self.subscriptions.is_empty() {
+        if self.subscriptions.is_empty() || self.node.mesh().is_some_and(|mesh| mesh.is_leaving()) {
             return false;
         }
         let next = Subscribed::now(&self.node, self.scope, &self.subscriptions, self.last_report.cut_off);

@@ -64,6 +64,7 @@ list_routes! {
     /// ?heartbeat boolean - in server-sent events, send the heartbeat as the event `heartbeat`, which unlike a comment a script can see
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
+    /// header prefer text (wait=0) - wait=0: answer before other nodes have confirmed the subscription; their messages follow
     /// header last-event-id text - the `id:` of the last event received; the stream continues after it
     /// ?lastEventId text - like the header last-event-id, for clients that cannot set it
     /// 200 application/x-ndjson text - lines
@@ -95,7 +96,11 @@ pub(crate) async fn subscribe(
     let search = request.filter.search.clone().unwrap_or_default();
     let is_finite = search.query.until.is_some();
     let has_tokens = request.format.has_resume_tokens() && !is_finite;
-    let (patterns, from, filter) = (request.patterns.0, request.from, request.filter);
+    let (patterns, from, mut filter) = (request.patterns.0, request.from, request.filter);
+    filter.answers_at_once = headers
+        .get_all("prefer")
+        .iter()
+        .any(|preference| preference == "wait=0");
     let (subscription, report) = ClientSubscription::open(node, session, patterns, from, filter, has_tokens).await?;
     let session = request
         .session

@@ -21,6 +21,7 @@ impl Mesh {
     /// peers that have not confirmed. All connections are closed.
     pub fn drain(&self, within: Duration) -> BoxFuture<'_, Vec<NodeId>> {
         Box::pin(async move {
+            self.shared.is_leaving.store(true, std::sync::atomic::Ordering::Relaxed);
             let deadline = Instant::now() + within;
             let mut notified = HashSet::new();
             // Every member that is present at any moment of the drain has to confirm everything, even if it goes down

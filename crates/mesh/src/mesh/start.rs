@@ -297,6 +297,7 @@ fn new_shared(
         known_members: Mutex::new(known_members),
         known_changed: watch::Sender::default(),
         leaves_for_good: AtomicBool::new(false),
+        is_leaving: false.into(),
         duplicates: Mutex::default(),
         reported_duplicates: OnceLock::new(),
         started: Instant::now(),

@@ -73,7 +73,7 @@ pub fn subscribe<'a>(
         if let Some(mesh) = &mesh {
             let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
             let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
-            if live.is_some() {
+            if live.is_some() && !broker.answers_at_once() {
                 let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, &patterns)).await;
             }
         }

@@ -34,6 +34,9 @@ pub struct SubscribeOptions {
     /// Whether a replay by time, or a resume, also reads history. Default: no.
     #[doc(hidden)]
     pub reads_history: bool,
+    /// Whether it begins before other nodes have confirmed it. Their messages follow all the same. Default: no.
+    #[doc(hidden)]
+    pub answers_at_once: bool,
 }
 
 /// The patterns of the canonical topics, and the selection of their messages.

@@ -125,6 +125,7 @@ impl Node {
             scope,
             client,
             reads_history,
+            answers_at_once,
         }: SubscribeOptions,
         search: Option<(Search, Caller)>,
         user: Option<UserShare>,
@@ -139,7 +140,11 @@ impl Node {
                 further,
             }));
         }
-        let broker = self.broker_for(client).for_user(user).in_scope(scope);
+        let broker = self
+            .broker_for(client)
+            .for_user(user)
+            .in_scope(scope)
+            .answering_at_once(answers_at_once);
         let broker = broker.reading_history(reads_history && self.reads_history(instance));
         let (mesh, supervisor) = (self.mesh(), self.supervisor());
         let subscription =

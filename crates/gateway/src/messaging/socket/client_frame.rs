@@ -190,6 +190,7 @@ impl<'a> ClientFrame<'a> {
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
                 filter: SubscriptionFilter {
                     skips_history: false,
+                    answers_at_once: false,
                     skips_own: echo == Some(false),
                     search: None,
                     presence: Patterns::presence(
