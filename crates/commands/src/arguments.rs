@@ -55,6 +55,10 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Com
     let matches = program.try_get_matches_from(&arguments).map_err(|mut err| {
         if let Some(hint) = hint_for(arguments) {
             err.remove(ContextKind::SuggestedSubcommand);
+            if err.remove(ContextKind::SuggestedArg).is_some() {
+                // It shows the option that was suggested.
+                err.remove(ContextKind::Usage);
+            }
             err.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
         }
         err

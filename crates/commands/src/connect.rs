@@ -29,9 +29,9 @@ const USER_AGENT: &str = concat!("bellwether/", env!("CARGO_PKG_VERSION"));
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Context {
-    /// Node to connect to: `http://HOST:PORT`, `https://HOST:PORT` or `unix:PATH` [env: BELLWETHER_NODE] [default:
+    /// Node to connect to: `http://HOST:PORT`, `https://HOST:PORT`, `unix:PATH`, or HOST, by https unless it is local [env: BELLWETHER_NODE] [default:
     /// http://127.0.0.1:7480]
-    #[arg(long, global = true, display_order = SHARED_OPTIONS_ORDER, value_name = "URL")]
+    #[arg(long, global = true, display_order = SHARED_OPTIONS_ORDER, value_name = "URL", value_parser = parse_node)]
     pub(crate) node: Option<NodeAddress>,
     /// Read the access token from FILE [env: BELLWETHER_TOKEN_FILE]
     #[arg(long, global = true, display_order = SHARED_OPTIONS_ORDER, value_name = "FILE", conflicts_with = "token")]
@@ -219,6 +219,19 @@ impl Context {
             Some(path) => options.ca_file(path),
         }
     }
+}
+
+/// A URL, or a host with or without its port. A token goes to another host only by TLS, unless the URL says otherwise.
+fn parse_node(text: &str) -> Result<NodeAddress, bellwether_client::AddressError> {
+    text.parse().or_else(|err| {
+        let host = text
+            .rsplit_once(':')
+            .map_or(text, |(host, _)| host)
+            .trim_matches(['[', ']']);
+        let is_local = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+        let url = format!("{}://{text}", if is_local { "http" } else { "https" });
+        url.parse().ok().filter(|_| !text.contains('/')).ok_or(err)
+    })
 }
 
 #[cfg(test)]

@@ -93,6 +93,9 @@ impl From<CallError> for Failure {
     fn from(err: CallError) -> Self {
         let failure = Self::new(err.to_string());
         match err {
+            CallError::Unreachable { .. } if err.to_string().contains(" https://") => failure.hint(
+                "Is one running? By default, a node serves only its own host: run the command there, or give the node a --team-url.",
+            ),
             CallError::Unreachable { .. } => {
                 failure.hint("Is one running? Start it with `bellwether start`, or name another with --node.")
             }

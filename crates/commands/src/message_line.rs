@@ -42,11 +42,16 @@ pub(crate) struct Message<'a> {
     pub(crate) payload_base64: Option<Cow<'a, str>>,
 }
 
-/// The column titles for messages that have `received_on`.
-pub(crate) fn titles(paint: Paint) -> String {
+/// The column titles, for messages with or without `received_on`.
+pub(crate) fn titles(paint: Paint, has_received_on: bool) -> String {
+    let on = if has_received_on {
+        format!("{:<RECEIVED_ON_WIDTH$}  ", "ON")
+    } else {
+        String::new()
+    };
     let titles = format!(
-        "{:<13}  {:<RECEIVED_ON_WIDTH$}  {:<INSTANCE_WIDTH$}  {:<TOPIC_WIDTH$}  {:<EVENT_WIDTH$}  {:<NODES_WIDTH$}  PAYLOAD",
-        "TIME (UTC)", "ON", "INSTANCE", "TOPIC", "EVENT", "ORIGIN→REPORTER"
+        "{:<13}  {on}{:<INSTANCE_WIDTH$}  {:<TOPIC_WIDTH$}  {:<EVENT_WIDTH$}  {:<NODES_WIDTH$}  PAYLOAD",
+        "TIME (UTC)", "INSTANCE", "TOPIC", "EVENT", "ORIGIN→REPORTER"
     );
     paint.paint(Colour::Bold, titles).into_owned()
 }
@@ -106,7 +111,7 @@ pub(crate) fn published_at(json: &[u8]) -> Option<Timestamp> {
 
 impl Message<'_> {
     /// `originating→reporting`.
-    fn nodes(&self) -> String {
+    pub(crate) fn nodes(&self) -> String {
         format!(
             "{}→{}",
             printable(&self.originating_node),

@@ -55,7 +55,9 @@ impl Renderer {
     /// The lines to print once a subscription to these patterns is live.
     pub(crate) fn greeting(&self, patterns: &[(Instance, Pattern)]) -> Vec<String> {
         match self {
-            Self::Plain(_) | Self::Brief(_) => Vec::new(),
+            Self::Plain(_) | Self::Brief(_) if output::columns().is_none() => Vec::new(),
+            Self::Plain(paint) => vec![message_line::titles(*paint, false)],
+            Self::Brief(brief) => Vec::from_iter(brief.titles()),
             Self::Classic(_) => classic::subscribed(patterns, &std::process::id().to_string(), Screen::of_stdout()),
         }
     }

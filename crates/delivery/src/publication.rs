@@ -26,6 +26,9 @@ use crate::users::{keep_apart, refuse_user, stamp};
 /// payload needs some.
 const MAX_JSON_DEPTH: usize = 120;
 
+const NOT_JOINED: &str =
+    "this node has not joined its mesh yet, so other hosts do not have the message; `bellwether doctor` says why";
+
 /// Number of messages that are published under one lock of their instance, and the size of the largest in bytes.
 const TOGETHER: usize = 64;
 const TOGETHER_PAYLOAD_BYTES: usize = 4 * 1024;
@@ -207,7 +210,11 @@ impl Publication {
     ) -> Result<PublishReceipt, Refusal> {
         let change = node.change_by(self.instance, &self.draft);
         let mut receipt = self.publish_searched(searched, node, session, on_published).await?;
-        receipt.warning = look_alike_warning(self.instance, &self.draft);
+        let is_alone = !receipt.duplicate
+            && node
+                .mesh()
+                .is_some_and(|mesh| !mesh.has_joined() && mesh.living().len() == 1);
+        receipt.warning = look_alike_warning(self.instance, &self.draft).or(is_alone.then_some(NOT_JOINED));
         if let Some(change) = change.filter(|_| !receipt.duplicate) {
             node.audit(session.caller().name(), *change);
         }

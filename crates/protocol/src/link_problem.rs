@@ -5,9 +5,8 @@ use std::net::SocketAddr;
 use crate::roster::MAX_MEMBERS;
 
 /// The end of the advice about an address that does not answer.
-const OR_CARRY: &str = " If they cannot, start the seeds with --carry";
-/// A first node is on loopback until it is told otherwise.
-const NEEDS_LISTEN: &str = ". A node without seeds needs --listen 0.0.0.0:7400";
+const OR_CARRY: &str =
+    " If they cannot, start the seeds with --carry. A first node is on loopback unless it has --listen";
 
 /// Why a link is missing to or from the node at an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,9 +70,7 @@ impl LinkProblem {
         let (name, text) = match failure {
             DialFailure::NoAnswer => (
                 "no_answer",
-                format!(
-                    "no answer from {address}: does a node run there, and do firewalls let UDP pass?{OR_CARRY}{NEEDS_LISTEN}"
-                ),
+                format!("no answer from {address}: does a node run there, and do firewalls let UDP pass?{OR_CARRY}"),
             ),
             DialFailure::NoSocket(error) => ("no_socket", format!("this host cannot send to {address}: {error}")),
             DialFailure::OtherSecret => (

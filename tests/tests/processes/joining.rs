@@ -81,6 +81,11 @@ async fn a_node_that_cannot_join_reports_why() {
         (other_secret.seed(&seed).start().await, &seed, "another cluster secret"),
         (other_cluster.seed(&seed).start().await, &seed, named),
         (lab.node("d").seed(&silent).start().await, &silent, "no answer"),
+        (
+            lab.node("e").seed(&silent).start().await,
+            &silent,
+            "unless it has --listen",
+        ),
     ];
     for (node, seed, reason) in &nodes {
         let says_why = |text: &str| text.contains(seed.as_str()) && text.contains(reason);
@@ -97,6 +102,9 @@ async fn a_node_that_cannot_join_reports_why() {
             says_why(&ready.body).then_some(())
         })
         .await;
+        node.run("pub events t x")
+            .await
+            .expect(0, &["has not joined its mesh yet"]);
         let members = node.run("members").await;
         members.expect(0, &[seed, reason]);
         assert_eq!(
@@ -118,6 +126,24 @@ async fn a_node_that_cannot_join_reports_why() {
             "{report}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_subscriber_whose_node_stops_is_not_told_that_other_hosts_are_unreached() {
+    let lab = Lab::default();
+    let [_a, mut b] = lab.two().await;
+    let mut subscriber = b.command("sub events t");
+    let output = lab.folder().join("subscriber");
+    let _subscriber = subscriber
+        .stderr(std::fs::File::create(&output).unwrap())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let printed = || std::fs::read_to_string(&output).unwrap();
+    until("it has subscribed", || printed().contains("live on 2 of 2")).await;
+    b.terminate().await;
+    until("it has noticed the stop", || printed().lines().count() > 1).await;
+    assert!(!printed().contains("not reached"), "{}", printed());
 }
 
 /// The second node ends, so the mesh must report why it is missing.

@@ -37,6 +37,16 @@ fn exit_code(verdict: &str) -> Option<i32> {
 }
 
 #[test]
+fn the_default_settings_are_not_checked_beside_a_node_that_was_started_with_flags() {
+    let node = RunningNode::start();
+    let report = Run::of(bellwether(&["doctor"]).env("BELLWETHER_NODE", &node.url)).stdout;
+    assert!(
+        report.contains("started with flags") && !report.contains("data_folder"),
+        "{report}"
+    );
+}
+
+#[test]
 fn a_node_without_a_mesh_passes_the_checks() {
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("bellwether.toml");

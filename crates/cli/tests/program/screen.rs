@@ -204,7 +204,7 @@ fn what_has_happened_comes_first() {
         assert_eq!(terminal.child.wait().unwrap().code(), Some(0), "{arguments:?}");
     };
     let first = "  critical  Node c is down  ";
-    let rest = "alerts/node:c  system_alert  a  {\"severity\"";
+    let rest = "alerts/node:c  system_alert  a→a  {\"severity\"";
     shown(&["tail", "alerts/node:*", "--until", "now"], &format!("{first}{rest}"));
     shown(
         &["sub", "alerts", "node:*", "--until", "now"],
@@ -269,4 +269,53 @@ fn top_ends_with_its_terminal() {
     let Terminal { mut child, ours, .. } = terminal;
     drop(ours);
     assert_eq!(child.wait().unwrap().code(), Some(0));
+}
+
+#[test]
+fn a_first_node_says_where_it_listens_and_a_subscriber_names_both_nodes_of_a_message() {
+    let lab = bellwether_tests::Lab::default();
+    let (http, mesh) = (lab.free_address(), lab.free_address());
+    let line = format!(
+        "start --name a --data-dir {} --http {http} --listen {mesh}",
+        lab.folder().display()
+    );
+    let mut node = Terminal::run(bellwether(&words(&line)).env("SECRET_KEY_BASE", lab.secret()));
+    node.wait_for(&format!("the dashboard is at http://{http}/dashboard"));
+    let advice = format!(
+        "no other host reaches it. For other hosts, start it with --listen 0.0.0.0:{}",
+        mesh.port()
+    );
+    let mut subscriber = Terminal::run(&mut bellwether(&words(&format!("sub events t --node {http}"))));
+    subscriber.wait_for("ORIGINATING NODE");
+    for child in [&mut subscriber.child, &mut node.child] {
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+    assert!(node.drawn.contains(&advice), "{}", node.drawn);
+}
+
+#[test]
+fn a_member_and_a_cause_each_have_one_line() {
+    let node = RunningNode::start();
+    let alert = format!(
+        r#"{{"alert_id":"x1","severity":"critical","title":"{}"}}"#,
+        "no shop ".repeat(20)
+    );
+    node.run(&["pub", "alerts", "shop", "--event", "system_alert", &alert])
+        .output();
+    until_piped(&node, "alerts", "no shop");
+    let members = on_terminal_of(80, &node, "members");
+    let fits = |line: &str| line.chars().count() <= 80;
+    assert!(
+        members.lines().count() == 2 && members.lines().all(fits) && members.contains('…'),
+        "{members}"
+    );
+    let top = on_terminal(&node, "top --once");
+    assert!(top.contains("\ncritical: no shop"), "{top}");
+}
+
+#[test]
+fn a_search_of_logs_that_nobody_ships_says_how_to_ship_them() {
+    let found = on_terminal(&RunningNode::start(), "logs");
+    assert!(found.contains("bellwether-journal"), "{found}");
 }

@@ -17,7 +17,7 @@ fn every_secret_is_new_and_long_enough() {
 fn malformed_arguments_are_refused_before_a_node_is_dialed() {
     for (line, hint) in [
         ("pub alrts system_alerts:critical x", "did you mean `alerts`"),
-        ("--node 127.0.0.1 members", "http://127.0.0.1:7480"),
+        ("--node 127.0.0.1/v1 members", "http://127.0.0.1:7480"),
         ("start --seed nowhere:", "the port is missing"),
         ("start --name A_b", "--name"),
         ("start --seed 127.0.0.1:7400", "bellwether secret new"),

@@ -16,6 +16,9 @@ pub(super) fn hint(words: &[String]) -> Option<String> {
         ["ls" | "list", ..] => Some(
             "`bellwether members` lists the nodes; `streams`, `kv`, `groups` and `alerts` list the others".to_owned(),
         ),
+        ["stop" | "shutdown", ..] => instead("leave"),
+        ["join", ..] => instead("start --seed HOST"),
+        ["start", ref rest @ ..] if rest.iter().any(|word| word.starts_with("--join")) => instead("start --seed HOST"),
         ["nodes", ..] => instead("members"),
         ["status", ..] => instead("doctor"),
         ["groups", "create" | "add", ..] => instead("groups set"),

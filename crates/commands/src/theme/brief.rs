@@ -44,6 +44,12 @@ impl Brief {
         }
     }
 
+    /// The line above the messages. Alerts in words name no nodes.
+    pub(super) fn titles(&self) -> Option<String> {
+        let titles = "TIME      SEVERITY  MESSAGE  …  ORIGINATING NODE→REPORTING NODE";
+        (!self.has_alerts_in_words).then(|| self.paint.paint(Colour::Bold, titles).into_owned())
+    }
+
     /// Renders a message, given in its JSON form.
     pub(super) fn render(&mut self, json: &[u8]) -> Result<String, serde_json::Error> {
         let message: Message<'_> = serde_json::from_slice(json)?;
@@ -129,13 +135,7 @@ fn alert_parts(message: &Message<'_>, colour: Colour) -> Option<Vec<(Option<Colo
 
 /// The parts of a line. The first one, in this colour, is what the payload says in words, or the topic if it has none.
 fn parts<'a>(message: &'a Message<'_>, colour: Colour) -> Vec<(Option<Colour>, Cow<'a, str>)> {
-    let node = (
-        Some(node_colour(&message.reporting_node)),
-        match message.originating_node == message.reporting_node {
-            true => Cow::Borrowed(&*message.reporting_node),
-            false => Cow::Owned(format!("{}→{}", message.originating_node, message.reporting_node)),
-        },
-    );
+    let node = (Some(node_colour(&message.reporting_node)), Cow::Owned(message.nodes()));
     let event = Some(&*message.event).filter(|event| *event != DEFAULT_EVENT);
     let event = event.map(|event| (Some(Colour::Cyan), Cow::Borrowed(event)));
     let payload = (None, message.payload());
@@ -213,27 +213,27 @@ mod tests {
         for (json, expected) in [
             (
                 message("alerts", "system_alert", ALERT),
-                format!("critical  Node c is down  alerts/a:b  system_alert  a  {ALERT}"),
+                format!("critical  Node c is down  alerts/a:b  system_alert  a→a  {ALERT}"),
             ),
             (
                 message("logging", "message", r#""two\nlines""#),
-                "          two\\nlines  logging/a:b  a".to_owned(),
+                "          two\\nlines  logging/a:b  a→a".to_owned(),
             ),
             (
                 message("logging", "message", r#"{"PRIORITY":"3","MESSAGE":"no disk"}"#),
-                r#"error     no disk  logging/a:b  a  {"PRIORITY":"3","MESSAGE":"no disk"}"#.to_owned(),
+                r#"error     no disk  logging/a:b  a→a  {"PRIORITY":"3","MESSAGE":"no disk"}"#.to_owned(),
             ),
             (
                 message("events", "order_placed", r#"{"order":7}"#),
-                "          a:b  order_placed  {\"order\":7}  events  a".to_owned(),
+                "          a:b  order_placed  {\"order\":7}  events  a→a".to_owned(),
             ),
             (
                 message("events", "message", r#"["title"]"#),
-                "          a:b  [\"title\"]  events  a".to_owned(),
+                "          a:b  [\"title\"]  events  a→a".to_owned(),
             ),
             (
                 message("metrics", "message", r#"{"level":"warn","message":7}"#),
-                "warning   a:b  {\"level\":\"warn\",\"message\":7}  metrics  a".to_owned(),
+                "warning   a:b  {\"level\":\"warn\",\"message\":7}  metrics  a→a".to_owned(),
             ),
         ] {
             assert_eq!(rendered(&json, "2026-12-24", None), format!("10:57:54  {expected}"));

@@ -42,7 +42,7 @@ list_routes! {
     /// Call an integration helper
     /// {helper} Helper - name of the helper
     /// body object
-    /// 200 {id: text, duplicate?: boolean}|{disabled: boolean} - the message is published, or the integration is disabled
+    /// 200 {id: text, duplicate?: boolean, warning?: text}|{disabled: boolean} - the message is published, or the integration is disabled
     POST "/v1/broadcast/{helper}" broadcast = broadcast, is for_programs, needs OfPath, with KEY,
         errors UnknownHelper BadTopic ReservedTopic Stopping UnknownType UnknownOutcome;
 

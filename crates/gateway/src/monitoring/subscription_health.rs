@@ -54,7 +54,7 @@ list_routes! {
     /// {name} text<96> - name of the subscription
     /// {event} text<96> (registration_success) - name of the event
     /// body? object
-    /// 200 {id: text, duplicate?: boolean}|{disabled: boolean} - published, or the integration is disabled
+    /// 200 {id: text, duplicate?: boolean, warning?: text}|{disabled: boolean} - published, or the integration is disabled
     POST "/v1/subscription_health/{store}/{name}/{event}" report_subscription_health = report, needs OfPath, with KEY,
         errors BadTopic UnknownType UnknownOutcome Stopping;
 

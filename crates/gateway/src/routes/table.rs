@@ -58,7 +58,16 @@ impl Found {
     pub(crate) fn refusal(&self, request: &Request) -> Response {
         let (method, path) = (request.method(), request.uri().path());
         if self.of_path.is_empty() {
-            let words = format!("nothing is at {path}; GET / lists the paths");
+            let advice = match path {
+                _ if path.starts_with("/v1/publish/") => {
+                    "the instance comes before the topic, as in /v1/publish/events/signups:new"
+                }
+                _ if path.starts_with("/v1/subscribe/") => {
+                    "patterns are in the query, as in /v1/subscribe?pattern=events/signups:*"
+                }
+                _ => "GET / lists the paths",
+            };
+            let words = format!("nothing is at {path}; {advice}");
             return Refusal::new(Reason::UnknownPath, words).into_response();
         }
         let allowed = Vec::from_iter(self.of_path.iter().map(|route| route.method.replace("GET", "GET,HEAD")));
@@ -118,6 +127,20 @@ mod tests {
             let mut found = String::new();
             let is_match = match_path(of_route, path, |name, text| found += &format!("{name}={text} "));
             assert_eq!(is_match.then_some(found.as_str()), expected, "{path} for {of_route}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_slip_in_a_path_is_answered_with_the_right_form() {
+        for (path, right) in [
+            ("/v1/publish/a:b", "/v1/publish/events/"),
+            ("/v1/subscribe/events/a", "?pattern="),
+        ] {
+            let request = Request::post(path).body(axum::body::Body::empty()).unwrap();
+            let refusal = find(request.method(), request.uri()).refusal(&request);
+            assert_eq!(refusal.status(), 404);
+            let words = axum::body::to_bytes(refusal.into_body(), 1024).await.unwrap();
+            assert!(String::from_utf8_lossy(&words).contains(right), "{words:?}");
         }
     }
 

@@ -215,3 +215,18 @@ async fn doctor_and_subscribers_name_a_pair_without_a_link() {
     hosts.net.heal();
     notices.until("live on 3 of 3 nodes").await;
 }
+
+/// The reply is published before its node has heard of the inbox.
+#[tokio::test]
+async fn a_subscription_that_prefers_not_to_wait_loses_nothing() {
+    let Some(hosts) = Hosts::of(&["a", "b"]) else { return };
+    let _nodes = hosts.start(["a", "b"]).await;
+    hosts.net.cut("a", "b");
+    let request = "GET /v1/subscribe?pattern=events/orders:* HTTP/1.1\r\nHost: localhost\r\nPrefer: wait=0\r\n\r\n";
+    hosts.net.enter("b");
+    let mut inbox = Transcript::after_sending(HTTP, request).await;
+    inbox.until("\"live\":1").await;
+    hosts.publish("early").await;
+    hosts.net.heal();
+    inbox.until("early").await;
+}

@@ -84,6 +84,41 @@ async fn a_node_that_a_balancer_first_leads_to_itself_joins_and_sends_on_all_lan
 }
 
 #[tokio::test]
+async fn nodes_join_through_a_balancer_whose_address_every_host_has() {
+    let Some(hosts) = Hosts::of(&["a", "b"]) else { return };
+    let ([a, b], mut nodes) = (["a", "b"].map(|host| hosts.net.ip(host)), Vec::new());
+    let balancer = format!(
+        "ip route add default dev eth0 && ip addr add 10.96.0.10/32 dev lo && nft 'add table ip service; \
+         add chain ip service out {{ type nat hook output priority -100; }}; \
+         add rule ip service out ip daddr 10.96.0.10 udp dport 7400 dnat to numgen inc mod 2 map {{ 0 : {a}, 1 : {b} }}; \
+         add chain ip service source {{ type nat hook postrouting priority 100; }}; \
+         add rule ip service source ip saddr 10.96.0.10 oifname eth0 masquerade'"
+    );
+    for host in ["a", "b"] {
+        hosts.net.shell(host, &balancer);
+        let node = hosts.lab.node(host).on_host(&hosts.net, host).http("127.0.0.1:7480");
+        nodes.push(node.without_listen().seed("10.96.0.10").start().await);
+    }
+    hosts.wait_until_linked(&["a", "b"]).await;
+}
+
+#[tokio::test]
+async fn a_seed_on_lo_that_is_not_redirected_is_the_address_of_its_host() {
+    let Some(hosts) = Hosts::of(&["a"]) else { return };
+    (hosts.net).shell("a", "ip route add default dev eth0 && ip addr add 10.96.0.10/32 dev lo");
+    let node = hosts.lab.node("a").on_host(&hosts.net, "a").http("127.0.0.1:7480");
+    let _a = node.without_listen().seed("10.96.0.10").start().await;
+    assert_eq!(hosts.members("a").await[0].address.to_string(), "10.96.0.10:7400");
+}
+
+#[tokio::test]
+async fn nodes_join_over_a_line_that_drops_packets_with_ecn_marks() {
+    let Some(hosts) = Hosts::of(&["a", "b"]) else { return };
+    hosts.filter("a", "ip ecn != not-ect drop");
+    hosts.start(["a", "b"]).await;
+}
+
+#[tokio::test]
 async fn a_refused_clone_does_not_get_the_name_of_a_member_that_reboots() {
     let Some(hosts) = Hosts::of(&["a", "b", "c", "d"]) else {
         return;
@@ -98,7 +133,8 @@ async fn a_refused_clone_does_not_get_the_name_of_a_member_that_reboots() {
     };
     clone("a").fail().await.expect(1, &["duplicate_node_id"]);
     eventually("the clash has an alert", async || {
-        hosts.run("c", "alerts").await.stdout.contains("duplicate_node_id:b")
+        let alerts = hosts.run("c", "alerts").await.stdout;
+        alerts.contains("duplicate_node_id:b") && alerts.contains("`bellwether forget b` lets it in")
     })
     .await;
 

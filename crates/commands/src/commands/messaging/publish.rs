@@ -168,11 +168,13 @@ impl Publish {
         client.reach().await?;
         let draft = self.with_payload(template, payload);
         // Not from the answer: earlier releases give no warning, and the client has none for a delayed message.
-        print_warnings(look_alike_warning(self.instance(), &draft).map(str::to_owned));
+        let own_warning = look_alike_warning(self.instance(), &draft);
+        print_warnings(own_warning.map(str::to_owned));
         let assurance = self.assurance.assurance();
         let Some(due) = self.delay.map(Due::After).or(self.deliver_at.map(Due::At)) else {
             let published = client.publish_assured(self.instance(), &draft, &assurance).await?;
             print_warnings(unreached_warning(&published));
+            print_warnings(published.warning.clone().filter(|_| own_warning.is_none()));
             return Ok(published.id.to_string());
         };
         match client.publish_later(self.instance(), &draft, due, &assurance).await? {

@@ -259,7 +259,7 @@ struct Printer {
 impl Printer {
     fn print_titles(&mut self) -> Result<(), Failure> {
         if let (Format::Text, Renderer::Plain(paint)) = (self.format, &self.renderer) {
-            self.output.line(message_line::titles(*paint))?;
+            self.output.line(message_line::titles(*paint, true))?;
             self.output.flush()?;
         }
         Ok(())

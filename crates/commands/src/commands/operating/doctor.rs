@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 use bellwether::Config;
 use bellwether::config::SecretSource;
+use bellwether_message::views::roster::{ListedMember, own_row};
 use bellwether_problems::{Check, Judged};
 use bellwether_text::expand_home;
 use clap::Args;
@@ -74,10 +75,16 @@ impl Doctor {
         // May look up names and so block, which must not happen on the runtime.
         let is_host_checked = self.is_host_checked();
         let node = self.node.or_node_of(&self.settings);
+        let is_asked_for = self.offline || self.settings.has_flags();
         let host = is_host_checked.then(|| Host::of(self.settings.or_of_service()));
         let is_for_people = self.output.format == Format::Text && output::columns().is_some();
         block_on(async {
             let mut findings = match host {
+                Some(host) if !is_asked_for && host.is_other_than(&node).await => {
+                    let found =
+                        "not checked: the node was started with flags; give `doctor` the same flags to check them";
+                    vec![Finding::ok("configuration", found)]
+                }
                 Some(host) => host.check().await,
                 None => Vec::new(),
             };
@@ -123,6 +130,16 @@ impl Host {
         let config = settings.resolve();
         let file = settings.file();
         Self { file, secret, config }
+    }
+
+    /// Whether these are only the default settings, which the running node does not have.
+    async fn is_other_than(&self, node: &ConnectOptions) -> bool {
+        let (None, Ok(config)) = (&self.file, &self.config) else {
+            return false;
+        };
+        let Ok(client) = node.connect().await else { return false };
+        let members: Vec<ListedMember> = client.get("/v1/members").await.unwrap_or_default();
+        own_row(&members).is_some_and(|own| own.member.node != config.name)
     }
 
     async fn check(self) -> Vec<Finding> {

@@ -3,6 +3,7 @@
 mod certificate_watch;
 mod checks;
 mod files;
+mod greeting;
 mod listeners;
 mod listeners_thread;
 mod live_settings;
@@ -240,9 +241,8 @@ async fn run_epoch(
     let systemd = stopping.systemd.clone();
     let (team_url, team_failure) = (config.team_url.clone(), listeners.team_failure.take());
     log_addresses(&node, &listeners, &config);
-    let mesh = node.listen_addr();
-    let addresses =
-        json!({"http": listeners.http(), "nats": listeners.nats(), "socket": listeners.socket(), "mesh": mesh});
+    let (mesh, http) = (node.listen_addr(), listeners.http());
+    let addresses = json!({"http": http, "nats": listeners.nats(), "socket": listeners.socket(), "mesh": mesh});
     log_warnings(&config);
     let data_dir = config.data_directory();
     tokio::task::spawn_blocking(move || log_misplaced(&data_dir));
@@ -264,19 +264,14 @@ async fn run_epoch(
         certificate: CertificateWatch::new(),
         systemd: systemd.clone(),
     };
-    // The clients of a throw-away node have no other node to switch to.
-    let at_signal = if settings.throwaway.is_some() {
-        Stop::Leave
-    } else {
-        Stop::Drain
-    };
     let stop_reason = tokio::select! {
-        signal = signals.next() => StopReason::Requested(signal, at_signal),
+        signal = signals.next() => StopReason::Requested(signal, stop_at_signal(settings)),
         mode = process_requests(&mut requests, hangups, &mut reloader) => StopReason::Requested(CLIENT, mode),
         () = node.stop_requested() => StopReason::Requested(CLIENT, Stop::Drain),
         () = serve_parent(&node, addresses), if settings.throwaway.is_some() => StopReason::Requested(PARENT, Stop::Leave),
         reason = node.failed() => StopReason::NodeFailed(reason),
         reason = ListenersThread::failed(listeners.as_mut()) => StopReason::ListenersFailed(reason),
+        never = greeting::greet(&node, http) => match never {},
         never = refusals::watch(&access, &node) => match never {},
         never = shipper_watch::watch(&node) => match never {},
         never = team::announce(&node, team_url, team_failure) => match never {},
@@ -327,6 +322,14 @@ async fn run_epoch(
     }
     stopped?;
     outcome
+}
+
+fn stop_at_signal(settings: &Settings) -> Stop {
+    match settings.throwaway {
+        // Its clients have no other node to switch to.
+        Some(_) => Stop::Leave,
+        None => Stop::Drain,
+    }
 }
 
 /// Waits until the node has stopped, or until `signals_to_abort` signals have arrived.

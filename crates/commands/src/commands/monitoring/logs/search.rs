@@ -22,6 +22,8 @@ use crate::commands::messaging::tail::all_topics;
 use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
 use crate::output::{Format, Output};
 
+const HOW_TO_SHIP: &str = "-- a host has logs only if something ships them: `systemctl enable --now bellwether-journal`, or see `bellwether pub --help`";
+
 /// How often a terminal is told that a search goes on.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
@@ -320,7 +322,10 @@ impl<'a> Search<'a> {
         if !self.options.follow {
             print_stderr("-- no lines were found");
         }
-        let text = &self.filter.query().text;
+        let Query { text, regex, .. } = self.filter.query();
+        if !self.options.follow && text.is_empty() && regex.is_empty() && self.filter.query().services.is_empty() {
+            print_stderr(HOW_TO_SHIP);
+        }
         if text.contains(['|', '*', '+', '?', '^', '$', '[', '{', '\\']) && Query::check_regex(text).is_ok() {
             print_stderr("-- -g looks for the text as it is written; for a regular expression, use -E");
         }
