@@ -101,12 +101,12 @@ async fn streams_buckets_and_processes_outlive_their_home_by_default() {
         client.metric(name).await + nodes[2].client().await.metric(name).await >= 3
     })
     .await;
-    prints(
-        &nodes[1],
-        "streams show orders",
-        &["a away", "no further voter may fail"],
-    )
+    // An election may be over before the new home takes the old one for down.
+    eventually("the old home is away", async || {
+        nodes[1].run("streams show orders").await.stdout.contains("a away")
+    })
     .await;
+    prints(&nodes[1], "streams show orders", &["no further voter may fail"]).await;
 }
 
 #[tokio::test]
