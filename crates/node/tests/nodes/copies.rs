@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::config::Storage;
+use bellwether::members::ForgetError;
 use bellwether::messages::ContentType;
 use bellwether::{
     Confirm, Host, Instance, Member, MemberState, Node, NodeBuilder, Outcome, PublishConfirmedError, ReplayFrom,
     Timestamp,
 };
 use bellwether_store::recorded_disk::RecordedDisk;
-use bellwether_tests::deadline::{SOON, soon, until};
+use bellwether_tests::deadline::{SOON, eventually, soon, until};
 use bellwether_tests::embedded::*;
 
 use crate::lost_socket::Breakable;
@@ -126,8 +127,12 @@ async fn messages_are_read_from_copies_and_come_back_to_their_writer() {
     let c = with_other_secret("c", &[&b]).await;
     let nodes = linked([b, c]).await;
     for node in &nodes {
-        // Fails at a node that has stopped before it had noted the writer's return.
-        let _ = node.forget(&"a".parse().unwrap()).await;
+        // A node that has stopped before it had noted the writer's return does not know the writer.
+        let writer = "a".parse().unwrap();
+        eventually("the writer counts as down", async || {
+            !matches!(node.forget(&writer).await, Err(ForgetError::Runs { .. }))
+        })
+        .await;
     }
     let all = ["a1", "a2", "a3", "ended a6", "a1", "ended a1", "live 4 []"];
     replays(&nodes, ReplayFrom::Earliest, &all).await;
