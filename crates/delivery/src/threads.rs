@@ -210,9 +210,11 @@ mod tests {
     }
 
     /// Uses up its turns until it has moved, or has had a hundred.
+    #[expect(clippy::disallowed_methods, reason = "stands for work that keeps its thread")]
     async fn flood() {
         let mut turn = Turn::new(1);
         for _ in (0..100).take_while(|_| !is_on_further_thread()) {
+            thread::sleep(Duration::from_millis(1));
             turn.count(0);
             poll_fn(|context| turn.poll_next(context)).await;
         }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A client floods if it uses up this many [turns](crate::Turn) in one [`WINDOW`], and in a quarter of its polls. Time says nothing about
-/// that: on a busy host, any poll is long.
+/// A client floods if this many of its long polls in one [`WINDOW`] use up a [turn](crate::Turn), and they are a quarter of its polls.
+/// Time alone says nothing: on a busy host, any poll is long.
 const FLOOD_TURNS: u32 = 8;
-/// A poll of this length would delay the thread of the node noticeably.
+/// A poll of this length delays the other clients of its thread noticeably.
 const LONG_POLL: Duration = Duration::from_micros(200);
-/// A client leaves that thread at once after this many.
+/// A client leaves the thread of the node at once after this many long polls.
 const LONG_POLLS: u32 = 8;
 /// The time over which polls are counted.
 const WINDOW: Duration = Duration::from_millis(250);
@@ -75,7 +75,7 @@ impl Usage {
         }
         self.polls += 1;
         self.long_polls += u32::from(took >= LONG_POLL);
-        self.used_turns += u32::from(has_used_turn);
+        self.used_turns += u32::from(has_used_turn && took >= LONG_POLL);
         self.floods |= self.has_flooded();
         if self.floods {
             load.flooded_at = Some(poll.end);
@@ -195,6 +195,7 @@ mod tests {
             assert_eq!(bench.poll(1, 1_000, 1_000), Place::First);
         }
         assert_eq!(bench.poll(100, 5_000, 100_000), Place::First);
+        assert_eq!(bench.poll(1_000, 10, 1_000), Place::First, "whole turns that are short");
     }
 
     fn talking() -> Bench {
