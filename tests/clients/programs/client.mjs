@@ -93,7 +93,7 @@ const stories = {
     assert.deepEqual(asked.got.message[0].reply_to.split(':').slice(0, 2), ['events/_inbox', name]);
     assert.equal((await backend.request('events/prices:ask', 4)).payload, 12);
     await fails(ann.request('events/prices:nobody', 1), 'no_responders');
-    await fails(connect('bob', ['prices:*', `_inbox:${name}:*`]).request('events/prices:ask', 1), 'denied');
+    await fails(connect('bob', ['prices:*', '_inbox:ann.b@c:*']).request('events/prices:ask', 1), 'denied');
 
     const unanswered = fails(ann.request('events/prices:ask', 0), 'no_reply');
     await ann.publish('events/prices:later', 0);
