@@ -141,15 +141,6 @@ pub enum ClaimsError {
         /// The name that was given, shortened.
         given: String,
     },
-    /// The name of a user is invalid.
-    #[error(
-        "`{given}` cannot be a name of a user; use 1 to {MAX_USER_NAME_BYTES} bytes of printable text without `:`, `*`, `/` \
-         and outer blanks, but not `+` alone"
-    )]
-    UserName {
-        /// The name that was given, shortened.
-        given: String,
-    },
     /// The time that it is valid is too short or too long.
     #[error("a token can be valid for a second to a year (365d)")]
     Age,
@@ -162,6 +153,15 @@ pub enum ClaimsError {
     /// The text is not a token id.
     #[error("a token id has 16 hexadecimal digits")]
     Id,
+    /// The name of a user is invalid.
+    #[error(
+        "`{given}` cannot be a name of a user; use 1 to {MAX_USER_NAME_BYTES} bytes of printable text without `:`, `*`, `/` \
+         and outer blanks, but not `+` alone"
+    )]
+    UserName {
+        /// The name that was given, shortened.
+        given: String,
+    },
 }
 
 #[cfg(test)]

@@ -115,6 +115,12 @@ impl Subscription {
         Poll::Ready(has_some)
     }
 
+    /// Appends `first`, which was returned last, and the deliveries that were read from the buffer together with it.
+    pub fn append_ready(&mut self, first: Delivery, out: &mut VecDeque<Delivery>) {
+        self.ready.push_front(first);
+        out.append(&mut self.ready);
+    }
+
     /// Number of deliveries that are ready.
     pub fn unread(&self) -> usize {
         self.ready.len() + self.group.lock().ring.unread_count(self.cursor)
