@@ -38,16 +38,14 @@ use crate::runtime::{StopSignals, block_on};
 use crate::snapshots::{self, Event};
 use crate::table;
 
-/// Interval between checks for pressed keys, too short to be noticed.
-const KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Longest time between two redraws, so that nodes that fall silent are shown as such.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
 /// Pause between two requests for the lists, several of which ask many nodes.
 const MESH_LISTS_PAUSE: Duration = Duration::from_secs(3);
 /// Pause between two requests for the states of the members.
 const ROSTER_PAUSE: Duration = Duration::from_secs(1);
-/// Most keys that are processed before the next redraw.
-const MAX_KEYS_PER_REDRAW: usize = 64;
+/// Keys that may wait for the display. Further keys wait in the terminal.
+const WAITING_KEYS: usize = 64;
 
 /// Watch problems, services, hosts, groups and streams live
 #[derive(Debug, Args)]
@@ -278,6 +276,13 @@ fn watch_lists(client: &Client) -> mpsc::Receiver<Listed> {
     lists
 }
 
+/// Reads keys and changes of size on a thread of its own, because that read never returns once the terminal is gone.
+fn watch_keys() -> std::io::Result<mpsc::Receiver<std::io::Result<TerminalEvent>>> {
+    let (sender, keys) = mpsc::channel(WAITING_KEYS);
+    std::thread::Builder::new().spawn(move || while sender.blocking_send(event::read()).is_ok() {})?;
+    Ok(keys)
+}
+
 struct LiveView {
     header: Header,
     state: State,
@@ -295,10 +300,9 @@ impl LiveView {
         mut snapshots: mpsc::Receiver<Event>,
         mut lists: mpsc::Receiver<Listed>,
     ) -> Result<(), Failure> {
-        let mut keys = interval(KEY_POLL_INTERVAL);
-        keys.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut last_drawn = Instant::now();
-        self.draw(terminal)?;
+        let mut keys = watch_keys().context("cannot read the keyboard")?;
+        let mut redraws = interval(REDRAW_INTERVAL);
+        redraws.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let is_changed = tokio::select! {
                 _ = signals.next() => return Ok(()),
@@ -314,14 +318,19 @@ impl LiveView {
                     }
                     false
                 }
-                _ = keys.tick() => self.on_keys()? || last_drawn.elapsed() >= REDRAW_INTERVAL,
+                Some(event) = keys.recv() => {
+                    if let TerminalEvent::Key(key) = event.context("cannot read the keyboard")? {
+                        self.state.on_key(key);
+                    }
+                    keys.is_empty()
+                }
+                _ = redraws.tick() => true,
             };
-            if self.state.has_quit {
+            if self.state.has_quit || !std::io::stdout().is_terminal() {
                 return Ok(());
             }
             if is_changed {
                 self.draw(terminal)?;
-                last_drawn = Instant::now();
             }
         }
     }
@@ -340,26 +349,6 @@ impl LiveView {
                 true
             }
         }
-    }
-
-    /// Processes the pressed keys. Returns whether there were any, or the terminal was resized.
-    fn on_keys(&mut self) -> Result<bool, Failure> {
-        // Once the terminal is gone, `poll` would never return.
-        if !std::io::stdout().is_terminal() {
-            self.state.has_quit = true;
-            return Ok(false);
-        }
-        let mut is_pressed = false;
-        for _ in 0..MAX_KEYS_PER_REDRAW {
-            if !event::poll(Duration::ZERO).context("cannot read the keyboard")? {
-                break;
-            }
-            is_pressed = true;
-            if let TerminalEvent::Key(key) = event::read().context("cannot read the keyboard")? {
-                self.state.on_key(key);
-            }
-        }
-        Ok(is_pressed)
     }
 
     fn draw(&mut self, terminal: &mut DefaultTerminal) -> Result<(), Failure> {
