@@ -2,10 +2,11 @@
 
 mod builder;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -35,6 +36,33 @@ struct Inner {
     allocated: usize,
     /// The [notes](Envelope::verbatim_note) of the first 64 messages. Batches with large messages have fewer.
     verbatim: AtomicU64,
+}
+
+/// The large messages of a feed that readers hold at present, so that each is in memory once. It keeps none alive.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct HeldMessages(HashMap<u64, Weak<Inner>>);
+
+impl HeldMessages {
+    /// Replaces a message that was read again by the copy that another reader holds. Only for one that
+    /// [is alone](BatchBuilder::is_alone) in its batch.
+    pub fn share(&mut self, message: &mut Envelope) {
+        let Some(Batch(read)) = message.batch().filter(|batch| batch.len() == 1) else {
+            return;
+        };
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|_, held| held.strong_count() > 0);
+        }
+        let known = self.0.entry(message.seq()).or_default();
+        // After a loss, the number may belong to another message.
+        let is_same = |held: &Arc<Inner>| {
+            Arc::ptr_eq(held, read) || (&held.source, held.key, &held.memory) == (&read.source, read.key, &read.memory)
+        };
+        match known.upgrade().filter(is_same) {
+            Some(held) => *message = Envelope::in_batch(Batch(held), 0),
+            None => *known = Arc::downgrade(read),
+        }
+    }
 }
 
 impl Batch {

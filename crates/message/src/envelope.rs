@@ -53,6 +53,13 @@ impl Envelope {
         Self(Storage::InBatch(batch, index))
     }
 
+    pub(crate) fn batch(&self) -> Option<&Batch> {
+        match &self.0 {
+            Storage::Standalone(_) => None,
+            Storage::InBatch(batch, _) => Some(batch),
+        }
+    }
+
     pub(crate) fn record(&self) -> &Record {
         match &self.0 {
             Storage::Standalone(standalone) => &standalone.record,
@@ -217,10 +224,7 @@ impl Envelope {
 
     /// Key that signed it, if it is part of a batch that [knows the key](Batch::key); otherwise `None`.
     pub fn key(&self) -> Option<KeyId> {
-        match &self.0 {
-            Storage::Standalone(_) => None,
-            Storage::InBatch(batch, _) => batch.key(),
-        }
+        self.batch()?.key()
     }
 
     /// The exact bytes that are sent and were signed.

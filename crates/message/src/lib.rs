@@ -58,7 +58,7 @@ pub mod user_share;
 
 pub mod views;
 
-pub use self::batch::{Batch, BatchBuilder};
+pub use self::batch::{Batch, BatchBuilder, HeldMessages};
 pub use self::confirm::{Confirm, ConfirmTextError};
 pub use self::content_type::ContentType;
 pub use self::digest::Digest;

@@ -200,7 +200,6 @@ async fn clients_of_jetstream_stall() {
         let config = format!(r#"{{"config":{{"ack_policy":"none","deliver_subject":"to.USER"{marks}}}}}"#);
         vec![("CONSUMER.CREATE.JS", config)]
     };
-    // Each work group holds at least one message, whatever its size.
     for (name, messages, clients, requests) in [
         ("gets", (12, 800_000), 60, gets),
         (
@@ -210,6 +209,13 @@ async fn clients_of_jetstream_stall() {
             consumer(r#","num_replicas":1,"mem_storage":true"#),
         ),
         ("work groups", (100, 50_000), 250, consumer("")),
+        ("work groups with large jobs", (12, 800_000), 250, consumer("")),
+        (
+            "work groups with jobs too small to share",
+            (100, 30_000),
+            250,
+            consumer(""),
+        ),
     ] {
         under_limits(name, async |scene| {
             scene.stall_at_jetstream(messages, clients, &requests).await

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bellwether_mesh::on_disk;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, Envelope, Pattern, Topic};
+use bellwether_message::{Batch, BatchBuilder, Envelope, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -305,6 +305,11 @@ impl Moment<'_> {
         if read.last_per_topic && !read.counts && self.ages.has_limit() {
             let now = self.stream.node.broker.timestamp();
             page.messages.retain(|message| !self.ages.hides(&message.envelope, now));
+        }
+        for message in &mut page.messages {
+            if BatchBuilder::is_alone(message.envelope.body()) {
+                self.stream.held.lock().share(&mut message.envelope);
+            }
         }
         let known = read.after.max(self.settings.additions.begins_after);
         // The reader is told of removed messages after its position, unless it reads the newest message of each topic

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_message::{Batch, Epoch, Timestamp};
+use bellwether_message::{Batch, Epoch, HeldMessages, Timestamp};
 use bellwether_store::{Journal, StreamLog, StreamTopics};
 use tokio::sync::watch;
 
@@ -60,6 +60,7 @@ pub(crate) struct Stream {
     pub(crate) bridge: Bridge,
     pub(crate) copying: Arc<Copying>,
     pub(super) bookmarks: Mutex<Bookmarks>,
+    pub(super) held: Mutex<HeldMessages>,
     /// Shared by all streams of the node.
     pub(super) listings: Arc<Listings>,
     pub(crate) rewriting: Rewriting,
@@ -189,6 +190,7 @@ impl Stream {
             bridge,
             copying: Arc::new(Copying::new(definition.clone())),
             bookmarks: Mutex::default(),
+            held: Mutex::default(),
             listings: listings.clone(),
             rewriting: Rewriting::default(),
             damage: Damage::default(),

@@ -167,3 +167,26 @@ async fn a_process_runs_the_new_events_of_a_stream_that_was_set_back() {
         [Some(1), None, Some(1_000_000_004)]
     );
 }
+
+#[tokio::test]
+async fn readers_of_a_large_message_share_its_memory() {
+    let lab = Lab::default();
+    let a = lab.start("a", &[]).await;
+    a.streams().set(&orders(), settings()).await.unwrap();
+    for digit in ["1", "2", "3"] {
+        let event = json_draft("orders:1", "placed", format!("\"{}\"", digit.repeat(300_000)));
+        let appended = a.streams().append(&orders(), Append::new(event, Expect::Any)).await;
+        appended.unwrap();
+    }
+    // One reads through the files, and the other by the index.
+    let by_files = page(&a, &ReadStream::new([])).await.unwrap().messages;
+    let by_index = page(&a, &ReadStream::new([pattern("orders:1")]))
+        .await
+        .unwrap()
+        .messages;
+    assert_eq!((by_files.len(), by_index.len()), (3, 3));
+    for ((first, second), digit) in by_files.iter().zip(&by_index).zip(b"123") {
+        let (first, second) = (first.envelope.payload(), second.envelope.payload());
+        assert_eq!((first.as_ptr(), first[1]), (second.as_ptr(), *digit));
+    }
+}
