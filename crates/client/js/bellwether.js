@@ -14,6 +14,8 @@ const PING_MS = 15_000;
 /** Long enough to notice a dead line and to publish again. Nodes remember idempotency keys for two minutes. */
 const PUBLISH_MS = 60_000;
 const REQUEST_MS = 10_000;
+/** The messages that a user may publish in a second, and at once, unless the token says otherwise. */
+const USER_RATE = 20;
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 10_000;
 /** A longer timer would overflow, and fire at once. */
@@ -21,11 +23,11 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 /**
  * @typedef {Record<string, any>} Frame
- * @typedef {{text: string, number: number, user?: string, renewAt: number, expiresAt: number}} Token
+ * @typedef {{text: string, number: number, user?: string, spacingMs: number, renewAt: number, expiresAt: number}} Token
  * @typedef {{id: string, line: Line, isResumed: boolean, unpaid: number, report?: Frame, incomplete: string[],
  *   room?: {people: Map<string, object[]>, missing: string[]}}} Leg A subscription on one line.
- * @typedef {{json: string, isRequest: boolean, line?: Line, firstSentAt?: number, isRepeated?: boolean, isPublished?: boolean,
- *   settle: (outcome: any) => void}} Call A publish or a request. `line` is the line on which it waits for the node's answer.
+ * @typedef {{json: string, isRequest: boolean, madeAt: number, line?: Line, firstSentAt?: number, isRepeated?: boolean,
+ *   isPublished?: boolean, settle: (outcome: any) => void}} Call A publish or a request. It waits for its answer on `line`.
  */
 
 /** @implements {Api.BellwetherError} */
@@ -85,6 +87,7 @@ export class Bellwether extends Emitter {
   /** @type {Subscription | undefined} */ #inbox;
   /** By `ref`, the oldest first. @type {Map<string, Call>} */ #calls = new Map();
   #isUpdateDue = false;
+  /** Runs while the last call that was sent uses up the user's rate. @type {ReturnType<typeof setTimeout> | undefined} */ #spacing;
 
   /** @param {string | string[]} addresses @param {Api.Options} options */
   constructor(addresses, { getToken, pingMs = PING_MS } = {}) {
@@ -223,12 +226,22 @@ export class Bellwether extends Emitter {
     for (const [ref, call] of this.#calls) {
       // Later messages must not overtake a message on an earlier line.
       if (call.line && call.line !== line) break;
-      if (!call.line && !call.isPublished) this.#send(line, ref, call);
+      if (call.line || call.isPublished) continue;
+      // Calls that have piled up for over a second would together exceed the user's rate.
+      const isLate = line.token.spacingMs > 0 && Date.now() - call.madeAt > 1000;
+      if (isLate && this.#spacing) break;
+      this.#send(line, ref, call);
+      if (isLate && call.line) this.#spacing = setTimeout(() => this.#endSpacing(), line.token.spacingMs);
     }
     for (const other of this.#lines) {
       const isUnused = other !== line && other.isGreeted && !other.legs.size;
       if (isUnused && ![...this.#calls.values()].some((call) => call.line === other)) other.close();
     }
+  }
+
+  #endSpacing() {
+    this.#spacing = undefined;
+    this.#updateSoon();
   }
 
   #reportReach() {
@@ -265,6 +278,7 @@ export class Bellwether extends Emitter {
       const call = {
         json,
         isRequest,
+        madeAt: Date.now(),
         settle: (outcome) => {
           clearTimeout(timer);
           this.#calls.delete(ref);
@@ -558,17 +572,18 @@ function giveUp(call, why) {
 
 /** @param {Api.Options['getToken']} getToken @param {number} number @param {number} timeoutMs @returns {Promise<Token>} */
 async function fetchToken(getToken, number, timeoutMs) {
-  if (!getToken) return { text: '', number, renewAt: Infinity, expiresAt: Infinity };
+  if (!getToken) return { text: '', number, spacingMs: 0, renewAt: Infinity, expiresAt: Infinity };
   const [askedAt, answered] = [Date.now(), new AbortController()];
   const asking = Promise.resolve().then(getToken);
   const text = await Promise.race([asking, sleep(timeoutMs, answered.signal)]).finally(() => answered.abort());
   if (text === null) throw new BellwetherError('no_token', 'the user is not logged in');
-  if (!text || typeof text !== 'string') throw new Error('getToken has not returned a string in time');
-  const { name = '', issued_at = 0, expires_at = Infinity } = readClaims(text);
+  if (!text || typeof text !== 'string') throw new Error('getToken has returned no token, or not in time');
+  const { name = '', issued_at = 0, expires_at = Infinity, limits } = readClaims(text);
   // A duration, because the clock of a browser may be wrong. The node has rounded both times down to seconds.
   const lifeMs = (expires_at - issued_at - 1) * 1000;
   const user = name.startsWith('user:') ? name.slice('user:'.length) : undefined;
-  return { text, number, user, renewAt: askedAt + lifeMs * (0.6 + 0.2 * Math.random()), expiresAt: askedAt + lifeMs };
+  const spacingMs = user ? 1000 / (limits?.messages_per_second ?? USER_RATE) : 0;
+  return { text, number, user, spacingMs, renewAt: askedAt + lifeMs * (0.6 + 0.2 * Math.random()), expiresAt: askedAt + lifeMs };
 }
 
 /** A token is `bwt1_CLAIMS.SIGNATURE`. The node judges any other text. @param {string} token @returns {Frame} */

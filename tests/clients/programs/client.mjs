@@ -152,6 +152,17 @@ const stories = {
     await until(() => assert.deepEqual(seen.payloads(), ['first', 'second']));
   },
 
+  async "publishes that have piled up stay within the user's rate"() {
+    const [seen, fay] = [await follow(connectBackend(), 'late'), connect('fay', ['late'])];
+    fay.disconnect();
+    const numbers = [...Array(30).keys()];
+    const published = Promise.all(numbers.map((number) => fay.publish('events/late', number)));
+    await new Promise((resolve) => setTimeout(resolve, 1100));
+    fay.connect();
+    await published;
+    await until(() => assert.deepEqual(seen.payloads(), numbers));
+  },
+
   async 'a cursor that the node refuses is a gap'() {
     const ann = connect('ann', ['t']);
     const followed = await follow(ann, 't');
