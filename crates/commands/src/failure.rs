@@ -94,7 +94,8 @@ impl From<CallError> for Failure {
         let failure = Self::new(err.to_string());
         match err {
             CallError::Unreachable { .. } if err.to_string().contains(" https://") => failure.hint(
-                "Is one running? By default, a node serves only its own host: run the command there, or give the node a --team-url.",
+                "By default, a node serves only its own host: run the command there, without --node. From elsewhere, give the node a \
+                 --team-url, and pass that URL with its port as --node, its file team.pem as --ca, and a token.",
             ),
             CallError::Unreachable { .. } => {
                 failure.hint("Is one running? Start it with `bellwether start`, or name another with --node.")

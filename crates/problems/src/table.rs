@@ -192,7 +192,7 @@ table! {
         .remedy("bellwetherpublishrefused", "see the errors that the publishers get");
     /// The buffer of a subscription stays nearly full, or overflows.
     BusConsumerLagging = "bus_consumer_lagging": Row::new(Condition, OwnNode, Warning, "rule").after_seconds(10)
-        .doctor(Check::Subscriptions, Level::Warning, "a subscriber loses messages when its buffer is full")
+        .doctor(Check::Subscriptions, Level::Warning, "a subscriber loses messages when its buffer is full, or memory for clients is short")
         .prometheus(&["QueueNearlyFull"])
         .remedy("bellwetherslowsubscriber", "let the client read faster, or subscribe to less");
     /// Subscriptions were ended because they read too slowly.

@@ -56,8 +56,8 @@ pub enum PublishError {
     },
     /// The message was sent before, and it is unknown whether it was published then.
     #[error(
-        "it is unknown whether the first attempt has published this message: the node has been restarted since, or that \
-         was too long ago; nothing was published now"
+        "it is unknown whether the first attempt has published this message: its node is away or has been restarted, or \
+         that was too long ago; nothing was published now"
     )]
     UnknownOutcome,
     /// This node has published another message on the topic, which the publisher had not seen.

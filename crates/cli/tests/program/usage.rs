@@ -44,6 +44,8 @@ fn without_a_node_every_client_command_suggests_how_to_start_one() {
             "{command}: {run:?}"
         );
     }
+    let by_tls = closed.to_string().replace("http:", "https:");
+    run(&["--node", &by_tls, "members"]).expect(1, &["run the command there", "--team-url", "--ca"]);
 }
 
 #[test]

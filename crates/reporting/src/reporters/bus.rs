@@ -105,8 +105,13 @@ fn report(node: &ReportersPart, change: &BusChange) {
         }
         BusRule::ConsumerLagging => {
             let client = named("client");
+            // Memory for clients can run short long before a buffer is full.
+            let sign = match value < change.limit {
+                true => "it has lost messages".to_owned(),
+                false => format!("its buffer is {percent:.0} % full"),
+            };
             format!(
-                "a consumer of {instance} at {} reads too slowly: its buffer is {percent:.0} % full{client}",
+                "a consumer of {instance} at {} reads too slowly: {sign}{client}",
                 node.id()
             )
         }
