@@ -55,83 +55,50 @@ pub struct StateFolder {
 impl StateFolder {
     /// The folder of the messages to publish later.
     pub fn later(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(LATER),
-            holds: "messages to publish later",
-            has_many: false,
-        }
+        Self::new(data_dir.join(LATER), "messages to publish later")
     }
 
     /// The folder of the work groups that a node knows.
     pub fn groups(data_dir: &Path, node: &NodeId) -> Self {
-        Self {
-            path: data_dir.join(GROUPS).join(node.as_str()),
-            holds: "definitions of work groups",
-            has_many: false,
-        }
+        let path = data_dir.join(GROUPS).join(node.as_str());
+        Self::new(path, "definitions of work groups")
     }
 
     /// The folder of the progress of work groups, inside the folder of the groups.
     pub fn progress(groups: &Path) -> Self {
-        Self {
-            path: groups.join(PROGRESS),
-            holds: "what is done of a work group",
-            has_many: true,
-        }
+        Self::with_many(groups.join(PROGRESS), "what is done of a work group")
     }
 
     /// The folder of what work groups have of instances in memory, inside the folder of the groups.
     pub fn waiting(groups: &Path) -> Self {
-        Self {
-            path: groups.join(WAITING),
-            holds: "waiting messages and dead letters of work groups",
-            has_many: false,
-        }
+        Self::new(groups.join(WAITING), "waiting messages and dead letters of work groups")
     }
 
     /// The folder of the streams of NATS clients that a node knows.
     pub fn nats(data_dir: &Path, node: &NodeId) -> Self {
-        Self {
-            path: data_dir.join(NATS).join(node.as_str()),
-            holds: "streams and consumers of NATS clients",
-            has_many: false,
-        }
+        let path = data_dir.join(NATS).join(node.as_str());
+        Self::new(path, "streams and consumers of NATS clients")
     }
 
     /// The folder of the streams that a node keeps, with a folder for the log of each.
     pub fn streams(data_dir: &Path, node: &NodeId) -> Self {
-        Self {
-            path: data_dir.join(STREAMS).join(node.as_str()),
-            holds: "definitions of streams",
-            has_many: false,
-        }
+        let path = data_dir.join(STREAMS).join(node.as_str());
+        Self::new(path, "definitions of streams")
     }
 
     /// The folder of what was removed from streams, inside that of the streams.
     pub fn purges(streams: &Path) -> Self {
-        Self {
-            path: streams.join(PURGES),
-            holds: "what was removed from a stream",
-            has_many: true,
-        }
+        Self::with_many(streams.join(PURGES), "what was removed from a stream")
     }
 
     /// The folder with how far streams have read their topics, inside that of the streams.
     pub fn exchanges(streams: &Path) -> Self {
-        Self {
-            path: streams.join(EXCHANGES),
-            holds: "how far a stream has read its topics",
-            has_many: true,
-        }
+        Self::with_many(streams.join(EXCHANGES), "how far a stream has read its topics")
     }
 
     /// The folder with the state of copies of streams, inside that of the streams.
     pub fn stream_copies(streams: &Path) -> Self {
-        Self {
-            path: streams.join(COPIES),
-            holds: "the state of a copy of a stream",
-            has_many: true,
-        }
+        Self::with_many(streams.join(COPIES), "the state of a copy of a stream")
     }
 
     /// The folders with a journal for each stream, inside that of the streams.
@@ -141,56 +108,32 @@ impl StateFolder {
 
     /// The folder of the records about webhooks and on-call services.
     pub fn endpoints(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(ENDPOINTS),
-            holds: "webhooks and on-call services",
-            has_many: false,
-        }
+        Self::new(data_dir.join(ENDPOINTS), "webhooks and on-call services")
     }
 
     /// The folder of the silences, and of the tags and services of all hosts.
     pub fn silences(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(SILENCES),
-            holds: "silences, and the tags and services of hosts",
-            has_many: false,
-        }
+        Self::new(data_dir.join(SILENCES), "silences, and the tags and services of hosts")
     }
 
     /// The folder of the event types that a node knows.
     pub fn event_types(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(TYPES),
-            holds: "event types",
-            has_many: false,
-        }
+        Self::new(data_dir.join(TYPES), "event types")
     }
 
     /// The folder of the notices about members that have stopped, are down or were forgotten.
     pub fn notices(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(NOTICES),
-            holds: "which members have stopped or are down",
-            has_many: false,
-        }
+        Self::new(data_dir.join(NOTICES), "which members have stopped or are down")
     }
 
     /// The folder with the numbers of the jobs, dead letters and delayed messages that each member has.
     pub fn inventories(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(INVENTORIES),
-            holds: "which work the members have",
-            has_many: false,
-        }
+        Self::new(data_dir.join(INVENTORIES), "which work the members have")
     }
 
     /// The folder with the ends of the feeds at the last clean stops.
     pub fn stops(data_dir: &Path) -> Self {
-        Self {
-            path: data_dir.join(STOPS),
-            holds: "the last seqs at clean stops",
-            has_many: false,
-        }
+        Self::new(data_dir.join(STOPS), "the last seqs at clean stops")
     }
 
     /// The nodes that have a [folder of streams](Self::streams) in a data directory, by name.
@@ -199,6 +142,16 @@ impl StateFolder {
     /// Any error of the file system, except that there is no such folder.
     pub fn nodes_with_streams(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<NodeId>> {
         nodes_in(disk, &data_dir.join(STREAMS))
+    }
+
+    fn new(path: PathBuf, holds: &'static str) -> Self {
+        let has_many = false;
+        Self { path, holds, has_many }
+    }
+
+    fn with_many(path: PathBuf, holds: &'static str) -> Self {
+        let has_many = true;
+        Self { path, holds, has_many }
     }
 
     /// All folders that a data directory may have.
