@@ -110,3 +110,11 @@ pub(crate) fn read_file(disk: &(impl Disk + ?Sized), path: &Path) -> io::Result<
         }
     }
 }
+
+/// Takes a file or folder that does not exist for an empty one.
+pub(crate) fn empty_if_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result,
+    }
+}

@@ -1,11 +1,11 @@
 //! The folders of the feeds in a data directory: `feeds/INSTANCE/NODE`.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bellwether_message::{Instance, NodeId};
 
-use crate::disk::Disk;
+use crate::disk::{Disk, empty_if_missing};
 use crate::file_name;
 
 /// The folder with all feeds in a data directory.
@@ -78,15 +78,18 @@ pub fn misplaced(disk: &dyn Disk, data_dir: &Path) -> Vec<PathBuf> {
 pub(crate) fn folders_in(disk: &dyn Disk, feeds: &Path) -> io::Result<Vec<(Instance, NodeId)>> {
     let mut folders = Vec::new();
     for instance in Instance::ALL {
-        let names = match disk.list_folders(&feeds.join(instance.name())) {
-            Err(err) if err.kind() == ErrorKind::NotFound => continue,
-            names => names?,
-        };
-        let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| NodeId::new(name).ok()).collect();
-        nodes.sort_unstable();
+        let nodes = nodes_in(disk, &feeds.join(instance.name()))?;
         folders.extend(nodes.into_iter().map(|node| (instance, node)));
     }
     Ok(folders)
+}
+
+/// The nodes that have a folder in `folder`, by name.
+pub(crate) fn nodes_in(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<NodeId>> {
+    let names = empty_if_missing(disk.list_folders(folder))?;
+    let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| NodeId::new(name).ok()).collect();
+    nodes.sort_unstable();
+    Ok(nodes)
 }
 
 #[cfg(test)]

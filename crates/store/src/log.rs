@@ -20,7 +20,7 @@ use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 use tokio::sync::{Notify, watch};
 
 use crate::comparison::Comparison;
-use crate::disk::Disk;
+use crate::disk::{Disk, empty_if_missing};
 use crate::file_name;
 use crate::lost::Lost;
 use crate::mend::Damage;
@@ -292,14 +292,9 @@ impl FeedLog {
     /// # Errors
     /// Any error of the file system, except that there is no such folder.
     pub fn newest_epoch(disk: &dyn Disk, folder: &Path) -> io::Result<Option<Epoch>> {
-        match disk.list(folder) {
-            Ok(files) => {
-                let epochs = files.iter().filter_map(|(name, _)| file_name::parse(name));
-                Ok(epochs.map(|(epoch, _)| epoch).max())
-            }
-            Err(err) if err.kind() == ErrorKind::NotFound => Ok(None),
-            Err(err) => Err(err),
-        }
+        let files = empty_if_missing(disk.list(folder))?;
+        let epochs = files.iter().filter_map(|(name, _)| file_name::parse(name));
+        Ok(epochs.map(|(epoch, _)| epoch).max())
     }
 
     /// Checks that files can be created in the folder, now or once there is space.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, empty_if_missing};
 
 /// Name of the folder with the receipts, in that of the streams.
 const FOLDER: &str = "receipts";
@@ -65,10 +65,7 @@ impl ReceiptFile {
     /// Any other error of the file system.
     pub fn open(disk: Arc<dyn Disk>, streams: &Path, stream: &str) -> io::Result<Self> {
         let (path, mut bytes) = (streams.join(FOLDER).join(stream), [0; BYTES]);
-        match disk.open(&path).and_then(|file| file.read_at(&mut bytes, 0)) {
-            Err(err) if err.kind() != ErrorKind::NotFound => return Err(err),
-            _ => {}
-        }
+        empty_if_missing(disk.open(&path).and_then(|file| file.read_at(&mut bytes, 0)))?;
         Ok(Self {
             disk,
             path,
@@ -113,10 +110,7 @@ impl ReceiptFile {
     /// # Errors
     /// Any error of the file system.
     pub fn delete(self) -> io::Result<()> {
-        match self.disk.remove(&self.path) {
-            Err(err) if err.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        empty_if_missing(self.disk.remove(&self.path))
     }
 
     fn file(&mut self) -> io::Result<&dyn DiskFile> {

@@ -8,6 +8,7 @@ use bellwether_message::{Epoch, NodeId};
 
 use crate::disk::{Disk, read_file};
 use crate::journal::files::unread_files;
+use crate::layout::nodes_in;
 use crate::record_list::read_records;
 
 const LATER: &str = "later";
@@ -178,16 +179,6 @@ impl StateFolder {
         all.extend(nodes(NATS)?.iter().map(|node| Self::nats(data_dir, node)));
         Ok(all)
     }
-}
-
-fn nodes_in(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<NodeId>> {
-    let names = match disk.list_folders(folder) {
-        Err(err) if err.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        names => names?,
-    };
-    let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| NodeId::new(name).ok()).collect();
-    nodes.sort_unstable();
-    Ok(nodes)
 }
 
 /// A file of which a part cannot be read.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use bellwether_message::{Epoch, Source, Timestamp};
 use bellwether_protocol::history::{Addition, Limits};
 
 use super::MAX_AGE;
-use crate::disk::Disk;
+use crate::disk::{Disk, empty_if_missing};
 use crate::format::Link;
 use crate::log::{FeedLog, Segment};
 use crate::retention::{AgeClock, Retention};
@@ -57,10 +57,7 @@ struct OpenFile {
 impl Folder {
     /// Lists the files. The folder is created with the first of them.
     pub(super) fn open(disk: Arc<dyn Disk>, path: PathBuf, source: Arc<Source>, clock: AgeClock) -> io::Result<Self> {
-        let files = match disk.list(&path) {
-            Err(err) if err.kind() == ErrorKind::NotFound => Vec::new(),
-            files => files?,
-        };
+        let files = empty_if_missing(disk.list(&path))?;
         let log = FeedLog::of_history(disk, path, source, &files);
         Ok(Self {
             size: (log.bytes(), log.file_count()),
@@ -275,10 +272,7 @@ impl Folder {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        match self.log.disk().remove(path) {
-            Err(err) if err.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        empty_if_missing(self.log.disk().remove(path))
     }
 }
 

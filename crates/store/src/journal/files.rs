@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bellwether_message::planted::{Planted, is_planted};
 
 use super::format::{Content, read};
-use crate::disk::Disk;
+use crate::disk::{Disk, empty_if_missing};
 
 pub(super) const EXTENSION: &str = "journal";
 /// Extension of a file that was replaced although a part of it could not be read.
@@ -56,10 +56,7 @@ pub(super) fn numbers(disk: &dyn Disk, folder: &Path, name: &str, extension: &st
 
 /// Names of the files in a folder that begin with `prefix`; none if the folder does not exist.
 fn list(disk: &dyn Disk, folder: &Path, prefix: &str) -> io::Result<Vec<String>> {
-    match disk.names(folder, prefix) {
-        Err(err) if err.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        names => names,
-    }
+    empty_if_missing(disk.names(folder, prefix))
 }
 
 /// Name, number and extension of a file.
