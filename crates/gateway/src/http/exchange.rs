@@ -42,12 +42,8 @@ pub(crate) async fn answer(connection: Arc<Connection>, request: Request) -> Res
     let mut response = match connection.api.guard.check(&request, connection.transport) {
         Err(refusal) => refusal.into_response(),
         Ok(Some(origin)) if cors::is_preflight(&request) => cors::allow(origin, cors::preflight(&request)),
-        Ok(origin) => {
-            let response = admit(connection, request).await;
-            origin
-                .into_iter()
-                .fold(response, |response, origin| cors::allow(origin, response))
-        }
+        Ok(Some(origin)) => cors::allow(origin, admit(connection, request).await),
+        Ok(None) => admit(connection, request).await,
     };
     if is_head && let Some(bytes) = std::mem::take(response.body_mut()).size_hint().exact() {
         response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
