@@ -1,7 +1,5 @@
 //! Searches the logs for the records among which the [rule](crate::rules::quote) chooses the cause of an alert.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bellwether::access::Caller;
@@ -53,12 +51,13 @@ impl Evidence {
                 .unwrap_or_default(),
             ..query(LAST_RECORDS)
         };
-        let is_complete = &AtomicBool::new(true);
         let search = |is_needed: bool, query, severity| async move {
-            let searching = is_needed.then(|| Box::pin(self.search(node, caller, query, severity)))?;
+            if !is_needed {
+                return (None, true);
+            }
+            let searching = Box::pin(self.search(node, caller, query, severity));
             let (found, is_whole) = timeout_at(deadline, searching).await.ok().flatten().unzip();
-            is_complete.fetch_and(is_whole == Some(true), Relaxed);
-            found
+            (found, is_whole == Some(true))
         };
         let (is_service, is_host) = (self.source == Source::Service, self.source == Source::Host);
         let least = Some(if is_service { Severity::Warning } else { Severity::Error });
@@ -69,12 +68,12 @@ impl Evidence {
             search(is_service, of_kernel, None),
         );
         let chosen = self.choose(&Found {
-            severe: severe.unwrap_or_default(),
-            last: last.unwrap_or_default(),
-            routine,
-            of_kernel: of_kernel.unwrap_or_default(),
+            severe: severe.0.unwrap_or_default(),
+            last: last.0.unwrap_or_default(),
+            routine: routine.0,
+            of_kernel: of_kernel.0.unwrap_or_default(),
         });
-        (chosen, is_complete.load(Relaxed))
+        (chosen, severe.1 && last.1 && routine.1 && of_kernel.1)
     }
 
     /// The records of the host from this `severity` on, oldest first, and whether no more may exist.
