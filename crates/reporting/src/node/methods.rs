@@ -33,12 +33,6 @@ impl ReportingNode {
         self.state.context.members()
     }
 
-    /// The [members](Self::members) without those of other zones.
-    #[doc(hidden)]
-    pub fn zone_members(&self) -> Vec<Member> {
-        self.state.context.zone_members()
-    }
-
     /// The members that are not down, this node included, with their epochs.
     #[doc(hidden)]
     pub fn living(&self) -> BTreeSet<(NodeId, Epoch)> {
