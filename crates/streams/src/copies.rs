@@ -49,7 +49,7 @@ use crate::requests::{GroupStates, StreamError};
 use crate::rules::candidate::Polled;
 use crate::rules::election::Standing;
 use crate::rules::rewriting::Order;
-use crate::rules::{Definition, Erasures, LogOutline, Purge, Rewritten, StreamId};
+use crate::rules::{Definition, Erasures, LogOutline, Purge, Rewritten, StreamId, is_default};
 
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
 pub(crate) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
@@ -181,7 +181,7 @@ pub(crate) struct CopyUpdate {
     #[serde(skip_serializing_if = "GroupStates::is_empty")]
     pub(crate) changed_groups: GroupStates,
     /// With any groups: the number of their last change in the term of the home.
-    #[serde(skip_serializing_if = "files::is_unused")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) groups_change: u64,
     /// Whether the copy has caught up with this update.
     pub(crate) is_whole: bool,

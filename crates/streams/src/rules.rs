@@ -79,6 +79,7 @@ pub use self::ranges::Ranges;
 pub use self::removed::{Erasures, MAX_PURGES, Purge, Removed, TooManyPurges};
 pub use self::republish::{Level, Republish};
 pub use self::restoring::{Cut, Offer, Restoration, Rewritten};
+pub(crate) use self::settings::is_default;
 pub use self::settings::{
     Keeps, MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, MIN_AGE, SettingsError, StreamSettings, WhenDone,
     WhenFull,

@@ -17,7 +17,7 @@ use crate::context::{NodeContext, random};
 use crate::log::{Progress, Snapshot, StoredPurge};
 use crate::requests::GroupStates;
 use crate::rules::election::{FIRST_TERM, Standing, TERMS_AFTER_LOSS};
-use crate::rules::{Definition, LogOutline, Removed, Rewritten, StreamId};
+use crate::rules::{Definition, LogOutline, Removed, Rewritten, StreamId, is_default};
 
 /// What the files of a stream are to this node, in `streams/NODE/copies/ID-N.journal`. The node that has created the stream
 /// has no such record until it hands the stream over.
@@ -33,17 +33,13 @@ pub(crate) struct CopyState {
     pub(crate) is_whole: bool,
     pub(crate) groups: GroupStates,
     /// Number of the last change of the groups, in the term of the home that has sent them.
-    #[serde(skip_serializing_if = "is_unused")]
+    #[serde(skip_serializing_if = "is_default")]
     groups_change: u64,
     /// Whether the record has only the groups that have changed since the previous record.
-    #[serde(skip_serializing_if = "is_unused")]
+    #[serde(skip_serializing_if = "is_default")]
     is_partial: bool,
-    #[serde(skip_serializing_if = "is_unused")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) standing: Standing,
-}
-
-pub(super) fn is_unused<T: Default + PartialEq>(field: &T) -> bool {
-    *field == T::default()
 }
 
 impl CopyState {
