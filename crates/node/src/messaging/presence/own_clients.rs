@@ -26,7 +26,7 @@ pub(super) const MAX_CHANGES: usize = 16_384;
 /// An answer ends after the change or room with which it reaches this size. The asker then asks for the rest.
 const ANSWER_BYTES: usize = 1024 * 1024;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct OwnClients {
     origin: String,
     rooms: BTreeMap<Room, OwnRoom>,
@@ -52,13 +52,7 @@ impl OwnClients {
     pub(super) fn new(own: &Source) -> Self {
         Self {
             origin: format!("{}/{}", own.node, own.epoch),
-            rooms: BTreeMap::new(),
-            bytes: 0,
-            bytes_by_name: BTreeMap::new(),
-            version: 0,
-            changes: VecDeque::new(),
-            leavers: BTreeMap::new(),
-            has_task: false,
+            ..Self::default()
         }
     }
 
