@@ -59,6 +59,14 @@ impl Published {
     pub fn is_confirmed(&self) -> bool {
         self.confirmed >= self.required
     }
+
+    pub(crate) fn into_result(self) -> Result<Self, PublishError> {
+        if self.is_confirmed() {
+            Ok(self)
+        } else {
+            Err(PublishError::Unconfirmed { published: self })
+        }
+    }
 }
 
 impl fmt::Display for Published {
@@ -235,16 +243,6 @@ impl Client {
         let all = self.instances().await.ok()?;
         let ours = all.into_iter().find(|info| info.instance == instance);
         ours.map(|info| info.max_payload_bytes)
-    }
-}
-
-impl Published {
-    pub(crate) fn into_result(self) -> Result<Self, PublishError> {
-        if self.is_confirmed() {
-            Ok(self)
-        } else {
-            Err(PublishError::Unconfirmed { published: self })
-        }
     }
 }
 

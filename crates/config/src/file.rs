@@ -286,9 +286,7 @@ impl Layer {
             Ok(threshold)
         })
     }
-}
 
-impl Layer {
     fn take_access(&mut self, source: &Source<'_>, table: &Entry<'_>) -> Result<(), ConfigError> {
         let mut layer = AccessLayer::default();
         for entry in source.entries(table.table()?, "access.") {

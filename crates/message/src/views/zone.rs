@@ -44,13 +44,6 @@ pub struct OtherZone {
 }
 
 impl OtherZone {
-    /// Whether nodes may run there, and nothing arrives from them.
-    pub fn is_unreached(&self) -> bool {
-        !matches!(&*self.state, "up" | "stopped")
-    }
-}
-
-impl OtherZone {
     /// A zone of which only the name is known.
     pub fn new(zone: ZoneName) -> Self {
         Self {
@@ -69,6 +62,11 @@ impl OtherZone {
             reason: None,
             problem: String::new(),
         }
+    }
+
+    /// Whether nodes may run there, and nothing arrives from them.
+    pub fn is_unreached(&self) -> bool {
+        !matches!(&*self.state, "up" | "stopped")
     }
 
     /// Whether no messages arrive from the zone, although its nodes have not stopped.
