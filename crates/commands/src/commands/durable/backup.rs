@@ -17,13 +17,11 @@ use std::collections::BTreeMap;
 
 use bellwether::backup::Definitions;
 use bellwether::streams::StreamName;
-use bellwether_client::{CallError, Client};
 use bellwether_message::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::Restore;
 pub(crate) use self::save::Backup;
-use super::streams::{is_outdated, outdated};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::table::{self, Columns};
@@ -95,12 +93,5 @@ fn report(mut outcomes: Vec<Outcome>, format: Format, undone: &str) -> Result<()
     match failed.map(|outcome| outcome.stream.as_str()).collect::<Vec<_>>()[..] {
         [] => printed,
         ref names => Err(Failure::new(format!("{undone}: {}", names.join(", ")))),
-    }
-}
-
-fn failure(err: CallError, client: &Client) -> Failure {
-    match is_outdated(&err) {
-        true => outdated(client, "backups"),
-        false => err.into(),
     }
 }

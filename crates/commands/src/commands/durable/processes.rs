@@ -10,7 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::streams::{is_outdated, outdated, print_settings};
+use super::streams::{failure_about, print_settings};
 use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
@@ -153,6 +153,7 @@ impl Processes {
     }
 
     fn ask(&self, method: Method, path_and_query: &str, body: impl Into<Bytes>) -> Result<Answer, Failure> {
+        let failure = |err, client: &Client| failure_about("processes", err, client);
         self.node.ask_with(method, path_and_query, body, failure)
     }
 
@@ -170,7 +171,7 @@ impl Processes {
                         tokio::time::sleep(Duration::from_millis(200)).await;
                         continue;
                     }
-                    answer => answer.map_err(|err| failure(err, &client))?,
+                    answer => answer.map_err(|err| failure_about("processes", err, &client))?,
                 };
                 let run: Run = answer.parse()?;
                 if left <= MAX_WAIT || !matches!(run.state, RunState::Running | RunState::Undoing) {
@@ -186,7 +187,7 @@ impl Processes {
         let runs = match runs {
             [] => stuck_runs(&client, process)
                 .await
-                .map_err(|err| failure(err, &client))?,
+                .map_err(|err| failure_about("processes", err, &client))?,
             runs => runs.to_vec(),
         };
         let with = with.to_possible_value().map(|with| with.get_name().to_owned());
@@ -204,7 +205,7 @@ impl Processes {
                     failed += 1;
                     print_stderr(err);
                 }
-                Err(err) => return Err(failure(err, &client)),
+                Err(err) => return Err(failure_about("processes", err, &client)),
             }
         }
         match (failed, runs.len()) {
@@ -233,13 +234,6 @@ async fn stuck_runs(client: &Client, process: &str) -> Result<Vec<String>, CallE
 
 fn path_of(process: &str) -> Path {
     Path::new(PATH).segment(process)
-}
-
-fn failure(err: CallError, client: &Client) -> Failure {
-    match is_outdated(&err) {
-        true => outdated(client, "processes"),
-        false => err.into(),
-    }
 }
 
 fn print_process(answer: &Answer) -> Result<(), Failure> {

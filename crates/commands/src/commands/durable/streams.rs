@@ -585,8 +585,13 @@ pub(super) fn print_settings(answer: &Value, shown: &str) -> Result<(), Failure>
 
 /// The failure of a request about streams or buckets. A node of an earlier release has no such path.
 pub(super) fn failure(err: CallError, client: &Client) -> Failure {
+    failure_about("streams", err, client)
+}
+
+/// The failure of a request about a `feature` that earlier releases lack.
+pub(super) fn failure_about(feature: &str, err: CallError, client: &Client) -> Failure {
     match is_outdated(&err) {
-        true => outdated(client, "streams"),
+        true => outdated(client, feature),
         false => err.into(),
     }
 }

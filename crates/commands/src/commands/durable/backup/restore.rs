@@ -14,8 +14,9 @@ use serde_json::json;
 
 use super::archive::{Archive, Whole};
 use super::progress::Progress;
-use super::{Outcome, failure, report};
+use super::{Outcome, report};
 use crate::ask::NodeOptions;
+use crate::commands::durable::streams::failure_about;
 use crate::failure::{Failure, print_stderr};
 use crate::output::printable;
 use crate::runtime::block_on;
@@ -153,7 +154,7 @@ impl Restore {
         let begun = begun.map_err(|err| match err.reason() {
             Some("stream_conflict") => Failure::from(err)
                 .hint("Nothing was restored. Delete these first, name other streams, or add --skip-existing."),
-            _ => failure(err, &client),
+            _ => failure_about("backups", err, &client),
         })?;
         for skipped in &begun.skipped {
             print_stderr(format_args!("{} exists, and stays as it is", printable(skipped)));

@@ -17,8 +17,9 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use super::progress::Progress;
-use super::{CONTENTS, Contents, END, End, Outcome, PART, Size, failure, report};
+use super::{CONTENTS, Contents, END, End, Outcome, PART, Size, report};
 use crate::ask::NodeOptions;
+use crate::commands::durable::streams::failure_about;
 use crate::failure::{Failure, print_stderr};
 use crate::output::printable;
 use crate::runtime::{StopSignals, block_on};
@@ -104,7 +105,7 @@ impl Backup {
             Err(err) if !self.streams.is_empty() => client.get("/v1/backup?partial").await.or(Err(err)),
             offered => offered,
         };
-        let offered = offered.map_err(|err| failure(err, &client))?;
+        let offered = offered.map_err(|err| failure_about("backups", err, &client))?;
         let contents = self.select(offered)?;
         let cannot_write = || format!("cannot write {}", self.file.display());
         let add = |archive: &mut ArchiveWriter, kind, json: serde_json::Result<Vec<u8>>| archive.add(kind, &json?);
