@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
+use bellwether_message::NodeId;
 use bellwether_text::value::controls_terminal;
 use clap::Args;
 use serde::Serialize;
@@ -159,6 +160,11 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     } else {
         Cow::Borrowed(text)
     }
+}
+
+/// The names of the nodes with commas between them, unless there are none.
+pub(crate) fn listed(nodes: &[NodeId]) -> Option<String> {
+    (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", "))
 }
 
 /// Gives JSON the same meaning without characters that control a terminal: it may have all but those of ASCII unescaped.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bellwether_client::Path;
+use bellwether_message::Instance;
 use bellwether_message::views::roster::span;
 use bellwether_message::views::trends::{ListedSeries, MAX_POINTS, SeriesList};
-use bellwether_message::{Instance, NodeId};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -13,7 +13,7 @@ use crate::arguments;
 use crate::ask::{Method, NodeOptions};
 use crate::commands::messaging::subscribe::notice::unsearched_zones;
 use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
-use crate::output::{self, Format, Paint, printable};
+use crate::output::{self, Format, Paint, listed, printable};
 use crate::past::{End, Period, local};
 use crate::runtime::block_on;
 use crate::service_list::TagOptions;
@@ -203,14 +203,12 @@ fn is_of_bus(series: &ListedSeries) -> bool {
 }
 
 fn warnings(list: &SeriesList) -> Vec<String> {
-    let joined =
-        |nodes: &[NodeId]| (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", "));
     let all = [
         list.is_joining.then(|| NOT_JOINED.to_owned()),
-        joined(&list.missing)
+        listed(&list.missing)
             .map(|nodes| format!("no answer from {nodes}: of the series there, only copied courses are known")),
         unsearched_zones(&list.unreached_zones),
-        joined(&list.too_old).map(|nodes| format!("upgrade {nodes} to see the series there")),
+        listed(&list.too_old).map(|nodes| format!("upgrade {nodes} to see the series there")),
         list.has_withheld
             .then(|| "some series are not shown, since this client may not see them".to_owned()),
         list.is_truncated

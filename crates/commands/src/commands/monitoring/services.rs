@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::commands::messaging::subscribe::notice::unsearched_zones;
 use crate::failure::{Failure, NOT_JOINED, print_stderr, print_warnings};
-use crate::output::{self, Format, printable};
+use crate::output::{self, Format, listed, printable};
 use crate::runtime::{StopSignals, block_on};
 use crate::service_list::{TagOptions, failures, tags_text, worst_hosts};
 use crate::table::Columns;
@@ -131,11 +131,8 @@ impl Services {
         }
         print_warnings(list.is_joining.then(|| NOT_JOINED.to_owned()));
         print_warnings(unsearched_zones(&list.unreached_zones));
-        if !list.missing.is_empty() {
-            print_stderr(format_args!(
-                "no answer from {}: the services there are unknown",
-                joined(&list.missing)
-            ));
+        if let Some(missing) = listed(&list.missing) {
+            print_stderr(format_args!("no answer from {missing}: the services there are unknown"));
         }
         Ok(())
     }
@@ -207,8 +204,7 @@ impl Services {
             let answer = self.node.send(client, Method::Delete, &query, "").await?;
             let Forgotten { forgotten, missing } = answer.parse()?;
             answer.print_as(printable(&format!("{name} is forgotten on {}", forgotten.join(", "))))?;
-            if !missing.is_empty() {
-                let missing = joined(&missing);
+            if let Some(missing) = listed(&missing) {
                 print_stderr(format_args!(
                     "no answer from {missing}: repeat this if the service is listed again later"
                 ));
@@ -223,10 +219,6 @@ fn fail_with(problems: &[String]) -> Result<(), Failure> {
         true => Ok(()),
         false => Err(Failure::new(printable(&problems.join("; ")))),
     }
-}
-
-fn joined(nodes: &[NodeId]) -> String {
-    Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", ")
 }
 
 /// The list without what changes with each report.

@@ -3,11 +3,11 @@
 use bellwether::alerts::team::BlockChange;
 use bellwether_access::{ClaimsError, Principal};
 use bellwether_client::Path;
-use bellwether_message::NodeId;
 use clap::Args;
 
 use crate::ask::{Method, NodeOptions};
 use crate::failure::Failure;
+use crate::output::listed;
 use crate::table::Columns;
 
 const PATH: &str = "/v1/blocked";
@@ -58,10 +58,6 @@ fn unconfirmed(change: &BlockChange) -> Option<String> {
     listed(&change.missing).map(|nodes| {
         format!("not stored by {nodes}: a node that is away learns of the change when it is back. Repeat the command to check")
     })
-}
-
-fn listed(nodes: &[NodeId]) -> Option<String> {
-    (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", "))
 }
 
 fn fail_for(problems: impl IntoIterator<Item = String>) -> Result<(), Failure> {
