@@ -17,13 +17,13 @@ use bellwether_delivery::{
 };
 use bellwether_message::bucket::{BUCKET_OPERATION, sets_value};
 use bellwether_message::json::JsonWriter;
-use bellwether_text::{excerpt, quantity, with_causes};
+use bellwether_text::{quantity, with_causes};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::api::Api;
-use crate::durable::streams::add_remainders;
 use crate::durable::streams::{HomeQuery, changes_of, parse_limits, returns_default_copies};
+use crate::durable::streams::{add_remainders, check_known, check_name};
 use crate::http::body::{parse_optional, read_within};
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameter, query_flag};
@@ -253,11 +253,7 @@ fn written(settings: &StreamSettings) -> Value {
 
 /// Parses the settings of a bucket. What `GET` returns beside them is ignored.
 fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<StreamSettings, Refusal> {
-    let refused = |words: String| Refusal::new(Reason::BadField, words);
-    if fields.get("bucket").is_some_and(|name| name != bucket.name()) {
-        let words = "`bucket` differs from the name in the path; leave it out";
-        return Err(refused(words.to_owned()));
-    }
+    check_name(&fields, "bucket", bucket.name())?;
     let state = [
         "bucket",
         "home",
@@ -277,16 +273,10 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
         Some(_) => {
             let words =
                 format!("`history` must be the number of values to keep of each key, 1 to {MAX_MESSAGES_PER_TOPIC}");
-            return Err(refused(words));
+            return Err(Refusal::new(Reason::BadField, words));
         }
     };
-    let known = ["max_age_ms", "max_bytes", "copies"];
-    if let Some(unknown) = fields.keys().find(|field| !known.contains(&field.as_str())) {
-        let unknown = excerpt(unknown);
-        return Err(refused(format!(
-            "a bucket has no setting `{unknown}`; it has history, max_age_ms, max_bytes, copies"
-        )));
-    }
+    check_known(&fields, "bucket", &["history", "max_age_ms", "max_bytes", "copies"])?;
     let settings = bucket.settings(history).map_err(|err| bad_name(&err))?;
     parse_limits(fields, &settings)
 }

@@ -13,7 +13,7 @@ use bellwether_delivery::{
 };
 use bellwether_delivery::{Selecting, may_define};
 use bellwether_text::quantity::Unit;
-use bellwether_text::{excerpt, without_middle};
+use bellwether_text::without_middle;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
@@ -301,11 +301,8 @@ fn parse_settings(name: &GroupName, body: Value) -> Result<GroupSettings, Refusa
         let words = "a group is a JSON object such as {\"instance\":\"events\",\"patterns\":[\"orders:*\"]}";
         return Err(refused(words.to_owned()));
     };
-    if fields.remove("group").is_some_and(|group| group != name.as_str()) {
-        return Err(refused(
-            "`group` differs from the name in the path; leave it out".to_owned(),
-        ));
-    }
+    streams::check_name(&fields, "group", name.as_str())?;
+    fields.remove("group");
     let state = serde_json::to_value(GroupFigures::default()).unwrap_or_default();
     fields.retain(|field, _| {
         ![
@@ -320,10 +317,7 @@ fn parse_settings(name: &GroupName, body: Value) -> Result<GroupSettings, Refusa
         .contains(&field.as_str())
             && state.get(field).is_none()
     });
-    if let Some(unknown) = fields.keys().find(|field| !SETTINGS.contains(&field.as_str())) {
-        let (unknown, known) = (excerpt(unknown), SETTINGS.join(", "));
-        return Err(refused(format!("a group has no setting `{unknown}`; it has {known}")));
-    }
+    streams::check_known(&fields, "group", &SETTINGS)?;
     parse_durations(&mut fields).map_err(refused)?;
     serde_json::from_value(fields.into()).map_err(|err| refused(without_middle(err)))
 }

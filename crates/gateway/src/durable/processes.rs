@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
+use crate::durable::streams::check_name;
 use crate::durable::work::parse_wait;
 use crate::http::body::read_json;
 use crate::http::client::Client;
@@ -369,9 +370,7 @@ fn parse_settings(name: &StreamName, body: Value) -> Result<ProcessSettings, Ref
             r#"a process is a JSON object such as {"stream":"orders","start":"order_placed","steps":[{"name":"ship"}]}"#,
         ));
     };
-    if fields.get("process").is_some_and(|process| process != name.as_str()) {
-        return Err(bad_field("`process` differs from the name in the path; leave it out"));
-    }
+    check_name(&fields, "process", name.as_str())?;
     let figures = json!(RunFigures::default());
     fields.retain(|field, _| !STATE.contains(&field.as_str()) && figures.get(field).is_none());
     let steps = fields.get_mut("steps").and_then(Value::as_array_mut);

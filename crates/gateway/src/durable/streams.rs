@@ -456,22 +456,33 @@ pub(crate) fn add_remainders(api: &Api, stream: &StreamInfo, answer: &mut Value)
 /// Parses the settings of a stream. Age and size may be numbers, or have a unit. What `GET` and `PUT` return beside the
 /// settings is ignored, so that a client can change the answer and send it back.
 fn parse_settings(name: &StreamName, body: Value) -> Result<StreamSettings, Refusal> {
-    let refused = |words: String| Refusal::new(Reason::BadField, words);
     let Value::Object(mut fields) = body else {
         let words = "a stream is a JSON object such as {\"instance\":\"events\",\"patterns\":[\"orders:*\"]}";
-        return Err(refused(words.to_owned()));
+        return Err(Refusal::new(Reason::BadField, words));
     };
-    if fields.get("stream").is_some_and(|stream| stream != name.as_str()) {
-        return Err(refused(
-            "`stream` differs from the name in the path; leave it out".to_owned(),
-        ));
-    }
+    check_name(&fields, "stream", name.as_str())?;
     fields.retain(|field, _| !STATE.contains(&field.as_str()));
-    if let Some(unknown) = fields.keys().find(|field| !SETTINGS.contains(&field.as_str())) {
-        let (unknown, known) = (excerpt(unknown), SETTINGS.join(", "));
-        return Err(refused(format!("a stream has no setting `{unknown}`; it has {known}")));
-    }
+    check_known(&fields, "stream", &SETTINGS)?;
     parse_fields(fields)
+}
+
+/// Fails if the settings name another stream, bucket, group or process than the path. `kind` is the field with that name.
+pub(crate) fn check_name(fields: &Map<String, Value>, kind: &str, name: &str) -> Result<(), Refusal> {
+    if fields.get(kind).is_some_and(|given| given != name) {
+        let words = format!("`{kind}` differs from the name in the path; leave it out");
+        return Err(Refusal::new(Reason::BadField, words));
+    }
+    Ok(())
+}
+
+/// Fails if a field is none of the `known` settings of a stream, bucket or group.
+pub(crate) fn check_known(fields: &Map<String, Value>, kind: &str, known: &[&str]) -> Result<(), Refusal> {
+    if let Some(unknown) = fields.keys().find(|field| !known.contains(&field.as_str())) {
+        let (unknown, known) = (excerpt(unknown), known.join(", "));
+        let words = format!("a {kind} has no setting `{unknown}`; it has {known}");
+        return Err(Refusal::new(Reason::BadField, words));
+    }
+    Ok(())
 }
 
 /// Adds the limits of `fields` to other settings.
