@@ -171,16 +171,15 @@ impl NodeCommand {
             let ended = child.try_wait().expect("the state of a child is known");
             let text = self.log.text();
             let written = text.get(earlier..).unwrap_or_default();
-            if let Some(ended) = ended {
-                assert!(written.contains("already in use"), "{what}: {ended}: {written}");
+            if ended.is_some() && written.contains("already in use") {
                 earlier = text.len();
                 child = program::start(&mut self.command);
                 return None;
             }
-            written
-                .lines()
-                .find(|line| line.contains(" started "))
-                .map(str::to_owned)
+            // A node that the mesh refuses may start and end between two looks.
+            let started = written.lines().find(|line| line.contains(" started "));
+            assert!(started.is_some() || ended.is_none(), "{what}: {ended:?}: {written}");
+            started.map(str::to_owned)
         })
         .await;
         Process {
