@@ -387,12 +387,16 @@ impl Mesh {
         // What an ephemeral node remembers may be long out of date.
         missing.retain(|known| known.zone.is_none() && !self.shared.lives.own.is_ephemeral);
         for known in missing.into_iter().chain(self.unlisted_far_hosts()) {
-            if let Err(at) = all.binary_search_by(|member| member.node.cmp(&known.node))
-                && !self.shared.roster.lock().is_running(&known.node)
-            {
+            // A later epoch makes a notice void.
+            let listed = match all.binary_search_by(|member| member.node.cmp(&known.node)) {
+                Ok(at) if all.get(at).is_some_and(|member| member.epoch >= known.epoch) => continue,
+                Ok(at) => at..at + 1,
+                Err(at) => at..at,
+            };
+            if !self.shared.roster.lock().is_running(&known.node) {
                 let mut member = MemberLife::remembered(known);
                 member.zone = member.zone.or_else(|| self.zone().cloned());
-                all.insert(at, member);
+                all.splice(listed, [member]);
             }
         }
         all

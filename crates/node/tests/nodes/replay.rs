@@ -1,5 +1,6 @@
 //! Replays: kept messages are merged, and continue with new ones without loss or duplicates.
 
+use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bellwether::config::Storage;
 use bellwether::{Delivery, Epoch, FeedPosition, Instance, Node, ReplayFrom, Subscription, Timestamp};
 use bellwether_tests::deadline::SOON;
 use bellwether_tests::embedded::*;
+use serde_json::{Value, json};
 
 const INSTANCE: Instance = Instance::Events;
 
@@ -269,6 +271,26 @@ async fn a_node_that_has_stopped_is_named_by_replays_until_it_is_forgotten() {
     let deliveries = replayed(&b, "t:*", ReplayFrom::Earliest).await;
     assert_eq!(deliveries, ["a1", "b1", "a2", "b2", "live 4 []"]);
     drop(a);
+}
+
+/// The whole mesh has stopped just after a member's return, before that member could take back the notice of its stop.
+#[tokio::test]
+async fn a_member_is_forgotten_in_its_last_epoch_although_its_notice_is_about_an_earlier_one() {
+    let lab = Lab::default();
+    let [a, b, c] = lab.three_embedded().await;
+    c.shutdown().await;
+    let [a, b] = linked([a, b]).await;
+    b.shutdown().await;
+    let file = lab.folder().join("b/members.json");
+    let mut stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    stored["members"] = json!([{"node": "c", "epoch": c.epoch().next(), "address": address(&c)}]);
+    fs::write(&file, stored.to_string()).unwrap();
+
+    let b = lab.start("b", &[&a]).await;
+    let [_a, b] = linked([a, b]).await;
+    assert_eq!(replayed(&b, "t:*", ReplayFrom::Earliest).await, ["live 0 [c]"]);
+    b.forget(c.id()).await.unwrap();
+    assert_eq!(replayed(&b, "t:*", ReplayFrom::Earliest).await, ["live 0 []"]);
 }
 
 /// The node's peers know a newer epoch, so it has to start again before they accept anything.
