@@ -287,21 +287,21 @@ async fn a_lagging_consumer_raises_an_alert_that_clears_when_it_recovers() {
     let mut lagging = lagging.unwrap();
     // The rules count from their first sample on.
     tokio::time::sleep(Duration::from_secs(6)).await;
-    for _ in 0..100 {
-        a.publish(Instance::Events, &draft("t", "x")).unwrap();
+    for (reads_at_once, sign) in [(false, "its buffer is 100 % full"), (true, "it has lost messages")] {
+        for _ in 0..100 {
+            a.publish(Instance::Events, &draft("t", "x")).unwrap();
+        }
+        while reads_at_once && lagging.try_next().is_some() {}
+        let raised = next_matching(&mut alerts, |_, payload| Some(payload.clone())).await;
+        let (context, client) = (&raised["context"], "a client of web at 10.0.0.7:4000");
+        assert_eq!(raised["severity"], "warning");
+        assert_eq!([&context["instance"], &context["client"]], ["events", client]);
+        let words = format!("a consumer of events at a reads too slowly: {sign}; client: {client}");
+        assert_eq!(raised["message"], words);
+        while lagging.try_next().is_some() {}
+        let cleared = next_matching(&mut alerts, |_, payload| {
+            Some((payload["severity"].clone(), payload["context"]["clears_key"].clone()))
+        });
+        assert_eq!(cleared.await, (json!("info"), json!("bus_consumer_lagging:a:events")));
     }
-    let raised = next_matching(&mut alerts, |_, payload| {
-        let context = &payload["context"];
-        Some((
-            payload["severity"].clone(),
-            [&context["instance"], &context["client"]].map(Value::clone),
-        ))
-    });
-    let of_client = [json!("events"), json!("a client of web at 10.0.0.7:4000")];
-    assert_eq!(raised.await, (json!("warning"), of_client));
-    while lagging.try_next().is_some() {}
-    let cleared = next_matching(&mut alerts, |_, payload| {
-        Some((payload["severity"].clone(), payload["context"]["clears_key"].clone()))
-    });
-    assert_eq!(cleared.await, (json!("info"), json!("bus_consumer_lagging:a:events")));
 }
