@@ -158,14 +158,8 @@ impl Broker {
     #[must_use]
     pub fn for_node_itself(&self) -> Self {
         Self {
-            inner: self.inner.clone(),
             is_nodes_own: true,
-            client: None,
-            user: None,
-            scope: SubscriptionScope::Mesh,
-            catches_up_since: None,
-            reads_history: false,
-            answers_at_once: false,
+            ..self.for_client(None)
         }
     }
 
