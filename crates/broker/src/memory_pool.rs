@@ -7,11 +7,10 @@
 //! | all of it | it is *full*: [`reserve`](MemoryPool::reserve) waits |
 //! | over one and a half times its size | it is *overdrawn*, by memory that existed already: stalled holders must go |
 
-use std::collections::{HashMap, VecDeque};
-use std::hash::Hash;
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Weak};
 
 use bellwether_lock::Mutex;
 use bellwether_message::user_share::for_users;
@@ -218,39 +217,6 @@ impl Drop for Reservation {
     }
 }
 
-/// Finds the values that others hold at present, so that they are held and counted once. It keeps none alive.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct HeldOnce<K, V> {
-    values: HashMap<K, Weak<V>, foldhash::fast::FixedState>,
-    /// The number of entries at which those without a holder are removed.
-    purge_at: usize,
-}
-
-impl<K, V> Default for HeldOnce<K, V> {
-    fn default() -> Self {
-        let (values, purge_at) = Default::default();
-        Self { values, purge_at }
-    }
-}
-
-impl<K: Hash + Eq, V> HeldOnce<K, V> {
-    /// The value with this key, which is made unless another holder has it.
-    pub fn hold(&mut self, key: K, make: impl FnOnce() -> V) -> Arc<V> {
-        if self.values.len() >= self.purge_at {
-            self.values.retain(|_, value| value.strong_count() > 0);
-            self.purge_at = 2 * self.values.len() + 16;
-            self.values.shrink_to(self.purge_at);
-        }
-        let known = self.values.entry(key).or_default();
-        known.upgrade().unwrap_or_else(|| {
-            let value = Arc::new(make());
-            *known = Arc::downgrade(&value);
-            value
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::pin::Pin;
@@ -324,17 +290,5 @@ mod tests {
         assert_eq!(stalled.len(), 8);
         let _sudden = [50; 3].map(|bytes| pool.count(bytes));
         assert!(poll(&mut Box::pin(pool.overdrawn())).is_ready());
-    }
-
-    #[test]
-    fn a_value_is_made_once_while_it_is_held_and_leaves_no_entry() {
-        let mut values = HeldOnce::default();
-        let held = values.hold(0, || "first");
-        for key in 1..1_000 {
-            assert_eq!(*values.hold(key % 500, || "other") == "first", key == 500);
-        }
-        assert!(values.values.len() < 20);
-        drop(held);
-        assert_eq!(*values.hold(0, || "second"), "second");
     }
 }

@@ -8,8 +8,9 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 
-use bellwether::{Envelope, HeldOnce, MessageJson, Reservation};
+use bellwether::{Envelope, MessageJson, Reservation};
 use bellwether_lock::Mutex;
+use bellwether_message::HeldOnce;
 use bellwether_message::cloud_event::CloudEvent;
 use bellwether_message::json::escape_line_ends;
 use bytes::{Buf, Bytes};

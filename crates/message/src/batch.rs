@@ -2,11 +2,10 @@
 
 mod builder;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -14,7 +13,7 @@ pub use self::builder::BatchBuilder;
 use crate::mac::Mac;
 use crate::record::Record;
 use crate::segment::Piece;
-use crate::{Envelope, KeyId, Source, Verified};
+use crate::{Envelope, HeldOnce, KeyId, Source, Verified};
 
 /// Messages of one feed, in order, in one piece of memory, so that they share the cost of holding it. Cheap to clone;
 /// never empty.
@@ -24,6 +23,7 @@ use crate::{Envelope, KeyId, Source, Verified};
 #[derive(Clone)]
 pub struct Batch(Arc<Inner>);
 
+#[derive(Debug)]
 struct Inner {
     source: Arc<Source>,
     /// Key that signed them, if it is known.
@@ -38,10 +38,10 @@ struct Inner {
     verbatim: AtomicU64,
 }
 
-/// The large messages of a feed that readers hold at present, so that each is in memory once. It keeps none alive.
+/// The large messages of a feed that readers hold at present, by their seq.
 #[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct HeldMessages(HashMap<u64, Weak<Inner>>);
+pub struct HeldMessages(HeldOnce<u64, Inner>);
 
 impl HeldMessages {
     /// Replaces a message that was read again by the copy that another reader holds. Only for one that
@@ -50,10 +50,7 @@ impl HeldMessages {
         let Some(Batch(read)) = message.batch().filter(|batch| batch.len() == 1) else {
             return;
         };
-        if self.0.len() == self.0.capacity() {
-            self.0.retain(|_, held| held.strong_count() > 0);
-        }
-        let known = self.0.entry(message.seq()).or_default();
+        let known = self.0.entry(message.seq());
         // After a loss, the number may belong to another message.
         let is_same = |held: &Arc<Inner>| {
             Arc::ptr_eq(held, read) || (&held.source, held.key, &held.memory) == (&read.source, read.key, &read.memory)

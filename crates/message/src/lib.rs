@@ -30,6 +30,7 @@ mod draft;
 mod envelope;
 mod head;
 mod headers;
+mod held_once;
 mod publisher_headers;
 mod record;
 #[cfg(test)]
@@ -71,6 +72,7 @@ pub use self::epoch::{Epoch, Place, Source};
 pub use self::group_name::{GroupName, GroupNameError, MAX_GROUP_NAME_BYTES};
 pub use self::head::{Head, MAX_HEAD_BYTES};
 pub use self::headers::{HeaderError, Headers, HeadersView, MAX_HEADERS_BYTES};
+pub use self::held_once::HeldOnce;
 pub use self::instance::{Instance, InstanceError};
 pub use self::keyring::{KeyId, KeyIdError, KeyRing, MIN_SECRET_BYTES, SecretError};
 pub use self::later::{Due, LaterId, LaterIdError};

@@ -97,7 +97,7 @@ pub use self::node::{Node, StartError};
 pub use bellwether_message::views::LiveReport;
 
 #[doc(hidden)]
-pub use bellwether_broker::{ClientMemory, ClientTask, HeldOnce, MemoryPool, Reservation, UserShare};
+pub use bellwether_broker::{ClientMemory, ClientTask, MemoryPool, Reservation, UserShare};
 #[doc(hidden)]
 pub use bellwether_reporting::audit;
 #[doc(hidden)]

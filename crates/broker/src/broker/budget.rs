@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bellwether_message::Instance;
+use bellwether_message::{HeldOnce, Instance};
 
 use super::state::State;
 use super::{Broker, Exchange};
 use crate::client_memory::ClientMemory;
-use crate::memory_pool::{HeldOnce, Reservation};
+use crate::memory_pool::Reservation;
 use crate::pattern_group::{self, PatternGroup};
 
 /// Sources wait only for more unserved connections than this. One user has 16.

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bellwether_message::Instance;
+use bellwether_message::{HeldOnce, Instance};
 
 use super::cursor::Cursor;
 use super::{Item, Ring};
 use crate::client_memory::ClientMemory;
-use crate::memory_pool::{HeldOnce, Reservation};
+use crate::memory_pool::Reservation;
 
 /// Places for items, and for pieces, that an empty ring may keep. These do not count.
 const SPARE_PLACES: usize = 16;
