@@ -23,7 +23,7 @@ const LEAVE_SCREEN: &str = "\x1b[?1049l";
 struct Terminal {
     child: Child,
     ours: File,
-    /// Everything that the program has drawn so far.
+    /// What the program has drawn, up to the text of the last wait.
     drawn: String,
 }
 
@@ -67,15 +67,14 @@ impl Terminal {
         }
     }
 
-    /// Waits until `text` has been drawn since the last wait.
+    /// Waits until `text` is drawn. It reads no further, so the next wait sees all that follows.
     fn wait_for(&mut self, text: &str) {
-        let mut since = String::new();
-        let mut bytes = [0; 4096];
-        while !since.contains(text) {
-            let count = self.ours.read(&mut bytes).unwrap();
-            since.push_str(&String::from_utf8_lossy(&bytes[..count]));
+        let (mut since, mut byte) = (Vec::new(), [0]);
+        while !since.ends_with(text.as_bytes()) {
+            self.ours.read_exact(&mut byte).unwrap();
+            since.extend(byte);
         }
-        self.drawn += &since;
+        self.drawn += &String::from_utf8_lossy(&since);
     }
 
     fn press(&mut self, keys: &str) {
