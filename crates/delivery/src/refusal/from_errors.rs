@@ -1,5 +1,6 @@
 //! The reason and the message for each error of the node and of access control.
 
+use bellwether::alerts::team::BlockError;
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
 use bellwether::event_types::{CheckError, TypeError};
 use bellwether::later::{CancelError, LaterError};
@@ -37,6 +38,16 @@ impl Refusal {
 impl From<Denied> for Refusal {
     fn from(err: Denied) -> Self {
         Self::new(Reason::Denied, err.to_string())
+    }
+}
+
+impl From<BlockError> for Refusal {
+    fn from(err: BlockError) -> Self {
+        let reason = match err {
+            BlockError::TooMany | BlockError::TooManyEnded => Reason::TooManyBlocks,
+            BlockError::Unknown => Reason::UnknownBlock,
+        };
+        Self::new(reason, err.to_string())
     }
 }
 

@@ -125,7 +125,7 @@ pub(crate) fn authenticate(
 }
 
 /// Waits until the client of a request for `path` is blocked, or its token ended. Once an answer has begun, its stream watches that.
-pub(crate) fn blocked(client: Option<&Client>, path: &str) -> impl Future<Output = Refusal> + use<> {
+pub(crate) fn shut_out(client: Option<&Client>, path: &str) -> impl Future<Output = Refusal> + use<> {
     // A client that blocks its own name still learns which nodes have missed that.
     let watched = client.filter(|client| client.name() != ANONYMOUS && !path.starts_with("/v1/blocked/"));
     let caller = watched.map(|client| client.caller().clone());

@@ -69,7 +69,7 @@ async fn admit(connection: Arc<Connection>, mut request: Request) -> Response {
         Ok(authenticated) => authenticated,
         Err(refusal) => return refusal.into_response(),
     };
-    let blocked = client::blocked(client.as_ref(), request.uri().path());
+    let shut_out = client::shut_out(client.as_ref(), request.uri().path());
     let exchange = Exchange {
         connection: connection.clone(),
         path: found.route.map_or("", |route| route.path),
@@ -80,7 +80,7 @@ async fn admit(connection: Arc<Connection>, mut request: Request) -> Response {
     let mut response = tokio::select! {
         biased;
         handled = handle(found, request, exchange) => handled.into_response(),
-        refusal = blocked => refusal.into_response(),
+        refusal = shut_out => refusal.into_response(),
     };
     if asks_for_token {
         let headers = response.headers_mut();

@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, header};
 use bellwether::catalogue::Reason as Violation;
 use bellwether::{Instance, Topic};
+use bellwether_access::Principal;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::excerpt;
 use bellwether_text::value::flag;
@@ -99,6 +100,13 @@ pub(crate) fn parse_topic(text: &str) -> Result<Topic, Refusal> {
 /// The only parameter in a path. Fails if it is not UTF-8.
 pub(crate) fn path_parameter(path: InPath) -> Result<String, Refusal> {
     path.all().map(|[parameter]| parameter)
+}
+
+/// Checks the name of a client that is to be blocked, or whose tokens are to be ended.
+pub(crate) fn name_to_block(name: String) -> Result<String, Refusal> {
+    Principal::check_name_to_block(&name)
+        .map_err(|err| Refusal::violation(Violation::InvalidFields, &["name"], err.to_string()))?;
+    Ok(name)
 }
 
 /// Whether the client asks for server-sent events.

@@ -18,9 +18,8 @@ use serde_json::value::RawValue;
 use crate::http::body::read_json;
 use crate::http::credentials::bearer;
 use crate::http::forwarded::Forwarded;
-use crate::http::request::{Call, InPath, not_a_duration, path_parameter};
+use crate::http::request::{Call, InPath, name_to_block, not_a_duration, path_parameter};
 use crate::http::response::json;
-use crate::monitoring::team::{answer, checked_name};
 use crate::routes::list_routes;
 
 const BODY_BYTES: usize = 32 * 1024;
@@ -75,8 +74,9 @@ fn maker_of(
 
 async fn end(call: Call, forwarded: Forwarded, headers: HeaderMap, path: InPath) -> Result<Response, Refusal> {
     let (maker, name) = (maker_of(&call, forwarded, &headers)?, path_parameter(path)?);
-    let user = checked_name(format!("user:{}", name.strip_prefix("user:").unwrap_or(&name)))?;
-    answer(call.api.node.alerts().team().end_tokens(maker.name(), &user).await)
+    let user = name_to_block(format!("user:{}", name.strip_prefix("user:").unwrap_or(&name)))?;
+    let team = call.api.node.alerts().team();
+    Ok(json(&team.end_tokens(maker.name(), &user).await?))
 }
 
 async fn make(call: Call, forwarded: Forwarded, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {

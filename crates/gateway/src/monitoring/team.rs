@@ -1,14 +1,11 @@
 //! `/v1/me` and `/v1/blocked`: who a client is, and the names that no node serves.
 
 use axum::response::Response;
-use bellwether::alerts::team::{BlockChange, BlockError};
-use bellwether::catalogue::Reason as Violation;
 use bellwether::{Instance, Timestamp};
-use bellwether_access::Principal;
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::Refusal;
 use serde_json::json;
 
-use crate::http::request::{Call, InPath, path_parameter};
+use crate::http::request::{Call, InPath, name_to_block, path_parameter};
 use crate::http::response::json;
 use crate::monitoring::alerts::ACKNOWLEDGEMENTS;
 use crate::routes::list_routes;
@@ -55,30 +52,12 @@ async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
 
 async fn block(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    answer(api.node.alerts().team().block(&name_in(path)?, client.name()).await)
+    let name = name_to_block(path_parameter(path)?)?;
+    Ok(json(&api.node.alerts().team().block(&name, client.name()).await?))
 }
 
 async fn unblock(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    answer(api.node.alerts().team().unblock(&name_in(path)?, client.name()).await)
-}
-
-fn name_in(path: InPath) -> Result<String, Refusal> {
-    checked_name(path_parameter(path)?)
-}
-
-pub(crate) fn checked_name(name: String) -> Result<String, Refusal> {
-    Principal::check_name_to_block(&name)
-        .map_err(|err| Refusal::violation(Violation::InvalidFields, &["name"], err.to_string()))?;
-    Ok(name)
-}
-
-pub(crate) fn answer(change: Result<BlockChange, BlockError>) -> Result<Response, Refusal> {
-    change.map(|change| json(&change)).map_err(|err| {
-        let reason = match err {
-            BlockError::TooMany | BlockError::TooManyEnded => Reason::TooManyBlocks,
-            BlockError::Unknown => Reason::UnknownBlock,
-        };
-        Refusal::new(reason, err.to_string())
-    })
+    let name = name_to_block(path_parameter(path)?)?;
+    Ok(json(&api.node.alerts().team().unblock(&name, client.name()).await?))
 }
