@@ -267,7 +267,7 @@ async fn beside_300_users_that_take_all_they_get_an_ordinary_user_and_the_backen
         // Only now, or the first users would leave no patterns for the rooms of the others.
         (rooms, patterns) = (rooms + *entered, patterns + take_patterns(socket, user).await);
     }
-    // Beside publishers, the loop above would take so long that the last sockets are closed for their silence.
+    // Publishers begin only now. They would slow the loop above, and the node would close the last sockets for their silence.
     let mut publishers = JoinSet::new();
     for (_, mut socket, user) in all {
         publishers.spawn(async move {

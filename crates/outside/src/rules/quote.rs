@@ -1,5 +1,6 @@
 //! The lines of logs that show the cause of an alert, for its page and for the dashboard. A wrong cause is worse than none.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -246,9 +247,9 @@ fn of_kind(words: &[&str], all: &Times<'_>, since: Timestamp) -> Vec<Timestamp> 
     };
     let ways = |length| BTreeSet::from_iter(single(length).map(|(other, _)| other.get(length))).len();
     // The first word may be the level. A longer beginning would have so few lines that they rise and fall by chance.
-    let beginning = (2..=words.len()).rev().max_by_key(|length| ways(*length));
+    let beginning = (2..=words.len()).map(|length| (ways(length), Reverse(length))).max();
     let repeats = all.get(words).into_iter().flatten().filter(|time| **time >= since);
-    if let Some(length) = beginning.filter(|length| repeats.count() < RISE && ways(*length) >= FREE_TEXTS) {
+    if let Some((FREE_TEXTS.., Reverse(length))) = beginning.filter(|_| repeats.count() < RISE) {
         return Vec::from_iter(single(length).flat_map(|(_, times)| times).copied());
     }
     let shared = |other: &[&str]| words.iter().filter(|word| other.contains(word)).count();

@@ -123,7 +123,7 @@ impl ServerContext {
         found.map_err(ApiError::of_stream)
     }
 
-    /// Number after which the first wanted message of a read comes; the end of the stream if there is none.
+    /// The number before the first message that a read wants. If it wants no stored message, the last number of the stream.
     pub(super) async fn number_before_first(
         &self,
         name: &StreamName,

@@ -39,8 +39,8 @@ pub(super) struct Run<'a> {
     pub(super) running: Running,
     processes: &'a Processes,
     id: Option<u32>,
-    /// `None` once the command has ended by itself. It may then leave a daemon, such as a shared connection of `ssh`.
-    mark: Option<String>,
+    /// Whether the command has ended by itself. It may then leave a daemon, such as a shared connection of `ssh`.
+    has_ended: bool,
 }
 
 impl Processes {
@@ -66,7 +66,7 @@ impl Processes {
         // Later children inherit the score.
         visit_family(id, |id| drop(fs::write(format!("/proc/{id}/oom_score_adj"), "1000")));
         Ok(Run {
-            mark: Some(running.mark.clone()),
+            has_ended: false,
             running,
             processes: self,
             id,
@@ -78,7 +78,7 @@ impl Run<'_> {
     pub(super) fn end(mut self, exit: ExitStatus) {
         self.running.kill_rest();
         // A shell adds 128 to the signal that has killed its child.
-        self.mark.take_if(|_| exit.code().is_some_and(|code| code < 128));
+        self.has_ended = exit.code().is_some_and(|code| code < 128);
     }
 }
 
@@ -89,8 +89,8 @@ impl Drop for Run<'_> {
         visit_family(self.running.child.id(), |id| family.push(id));
         family.into_iter().for_each(kill);
         self.processes.awaited.lock().retain(|id| Some(*id) != self.id);
-        if let Some(mark) = self.mark.take() {
-            let _ = self.processes.cut_short.try_send(mark);
+        if !self.has_ended {
+            let _ = self.processes.cut_short.try_send(self.running.mark.clone());
         }
     }
 }
