@@ -29,6 +29,14 @@ impl SubjectPattern {
     /// # Errors
     /// [`SubjectError`] if the subject is invalid, or nothing can be published to a subject that it matches.
     pub(crate) fn parse(text: &[u8], naming: Naming) -> Result<Self, SubjectError> {
+        Ok(Self::parse_with_patterns(text, naming)?.0)
+    }
+
+    /// Like [`parse`](Self::parse), and also returns the [`instance_patterns`](Self::instance_patterns).
+    pub(crate) fn parse_with_patterns(
+        text: &[u8],
+        naming: Naming,
+    ) -> Result<(Self, Vec<InstancePatterns>), SubjectError> {
         let text = std::str::from_utf8(text).map_err(|_| SubjectError::Invalid)?;
         // A `>` is valid only as the last token.
         let body = text.strip_suffix(".>").unwrap_or(text);
@@ -41,7 +49,8 @@ impl SubjectPattern {
             prefix: naming.prefix_len(text),
             naming,
         };
-        if this.instance_patterns().is_empty() {
+        let patterns = this.instance_patterns();
+        if patterns.is_empty() {
             // A subject that it would match shows why.
             let tokens = text.split('.').map(|token| match token {
                 "*" | ">" => "x",
@@ -51,7 +60,7 @@ impl SubjectPattern {
             let error = naming.place_of(example.join(".").as_bytes()).err();
             return Err(error.unwrap_or(SubjectError::Reserved));
         }
-        Ok(this)
+        Ok((this, patterns))
     }
 
     /// The subject as the client has given it.

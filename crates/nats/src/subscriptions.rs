@@ -11,6 +11,7 @@ use std::hash::BuildHasher;
 use bellwether::Subscription;
 use bellwether_access::Permit;
 use bellwether_delivery::ReadySet;
+use smallvec::SmallVec;
 
 use self::part::Part;
 use crate::subject_pattern::SubjectPattern;
@@ -18,15 +19,17 @@ use crate::subject_pattern::SubjectPattern;
 /// The key of all subjects with wildcards.
 const WITH_WILDCARDS: u64 = 0;
 
+/// Clients count their subscriptions, so most ids are short.
+type Sid = SmallVec<[u8; 8]>;
 /// Numbers of subscriptions.
-type NumbersBySid = HashMap<Box<[u8]>, u64, foldhash::fast::RandomState>;
+type NumbersBySid = HashMap<Sid, u64, foldhash::fast::RandomState>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     /// Subscriptions that the client has not ended.
     by_sid: NumbersBySid,
-    /// The subscriptions by number; a later one has a higher number.
-    pub(crate) entries: BTreeMap<u64, Entry>,
+    /// The subscriptions by number; a later one has a higher number. Boxed, since half of the places of a map are empty.
+    pub(crate) entries: BTreeMap<u64, Box<Entry>>,
     /// The numbers of the entries, by the [key](key_of) of their subject.
     by_subject: BTreeSet<(u64, u64)>,
     next: u64,
@@ -35,14 +38,14 @@ pub(crate) struct Subscriptions {
     /// Subscriptions that have left their queue groups, and still wait for messages on their way.
     leaving: Vec<u64>,
     pub(crate) parts: ReadySet<Part>,
-    /// Parts that had [marked](Part::marked) deliveries.
+    /// Parts that had [marked](Part::mark) deliveries.
     marked: Vec<u64>,
 }
 
 /// One subscription of the client.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    pub(crate) sid: Box<[u8]>,
+    pub(crate) sid: Sid,
     pub(crate) pattern: SubjectPattern,
     /// The queue group as the client has named it.
     pub(crate) queue: Option<Box<str>>,
@@ -50,7 +53,7 @@ pub(crate) struct Entry {
     /// Whether the client has been sent an error because a consumer does not push to it.
     pub(crate) has_push_error: bool,
     /// One per instance that the subject covers, or per pattern of a queue group.
-    parts: Vec<u64>,
+    parts: SmallVec<[u64; 1]>,
     _permit: Permit,
 }
 
@@ -76,21 +79,19 @@ impl Subscriptions {
     ) -> u64 {
         let number = self.next;
         self.next += 1;
-        // `collect` would keep the memory of `parts`, which is far larger.
-        let mut keys = Vec::with_capacity(parts.len());
-        keys.extend(parts.into_iter().map(|part| self.parts.insert(Part::new(number, part))));
+        let keys = parts.into_iter().map(|part| self.parts.insert(Part::new(number, part)));
         let added = Entry {
             sid: sid.into(),
             pattern,
             queue: queue.map(Into::into),
             count: DeliveryCount::default(),
             has_push_error: false,
-            parts: keys,
+            parts: keys.collect(),
             _permit: permit,
         };
         self.by_sid.insert(sid.into(), number);
         self.by_subject.insert((key_of(&added.pattern), number));
-        self.entries.insert(number, added);
+        self.entries.insert(number, Box::new(added));
         number
     }
 
@@ -107,7 +108,7 @@ impl Subscriptions {
     }
 
     pub(crate) fn entry(&mut self, number: u64) -> Option<&mut Entry> {
-        self.entries.get_mut(&number)
+        self.entries.get_mut(&number).map(|entry| &mut **entry)
     }
 
     /// The number of a subscription that the client has not ended.
@@ -146,7 +147,7 @@ impl Subscriptions {
             && let Some(part) = self.parts.get_mut(*part)
             && let Some(subscription) = &part.live
         {
-            subscription.leave_queue_group_after(left.saturating_sub(part.taken.len() as u64));
+            subscription.leave_queue_group_after(left.saturating_sub(part.active.taken.len() as u64));
         }
     }
 
@@ -204,7 +205,7 @@ impl Subscriptions {
         for part in &entry.parts {
             self.parts.remove(*part);
         }
-        Some(entry)
+        Some(*entry)
     }
 
     /// Removes a part that has no more deliveries. Returns whether the client had not ended its subscription.
@@ -235,7 +236,7 @@ impl Subscriptions {
         // A part that was not woken has none.
         for key in self.parts.woken() {
             if let Some(part) = self.parts.get_mut(key) {
-                part.marked = part.unread();
+                part.mark(part.unread());
                 self.marked.push(key);
             }
         }
@@ -244,7 +245,7 @@ impl Subscriptions {
     /// Whether no delivery is [marked](Self::mark) any more.
     pub(crate) fn has_delivered_marked(&mut self) -> bool {
         while let Some(key) = self.marked.last() {
-            if self.parts.get_mut(*key).is_some_and(|part| part.marked > 0) {
+            if self.parts.get_mut(*key).is_some_and(|part| part.active.marked > 0) {
                 return false;
             }
             self.marked.pop();
@@ -264,14 +265,14 @@ impl Subscriptions {
     pub(crate) fn all_matching(&self, subject: &[u8]) -> impl Iterator<Item = (u64, &Entry)> {
         let with_key = |key| self.by_subject.range((key, 0)..=(key, u64::MAX));
         let candidates = with_key(hash(subject)).chain(with_key(WITH_WILDCARDS));
-        let entries = candidates.filter_map(|(_, number)| Some((*number, self.entries.get(number)?)));
+        let entries = candidates.filter_map(|(_, number)| Some((*number, &**self.entries.get(number)?)));
         entries.filter(|(_, entry)| entry.pattern.matches(subject))
     }
 
     /// Whether there is a subscription with this number that the client has not ended.
     pub(crate) fn is_open(&self, number: u64) -> bool {
         let entry = self.entries.get(&number);
-        entry.is_some_and(|entry| self.by_sid.get(&entry.sid) == Some(&number))
+        entry.is_some_and(|entry| self.by_sid.get(&entry.sid[..]) == Some(&number))
     }
 
     /// The subject of the subscription with the most deliveries.

@@ -8,8 +8,8 @@ use bellwether_tests::embedded::draft;
 use tokio::time::{self, sleep, timeout};
 
 use crate::clients::NatsClient;
-use crate::peak_of;
 use crate::server::{Server, owner};
+use crate::{ALLOCATOR, peak_of};
 
 const MESSAGES: usize = 100_000;
 /// A request to the stream with few subjects takes less memory.
@@ -134,4 +134,37 @@ async fn a_subscription_to_everything_makes_no_request_search_the_others() {
     watcher.ask("INFO").await;
     let (beside, _) = cost(&mut client, "INFO").await;
     assert!(beside <= 5 * alone, "{alone} and {beside} bytes");
+}
+
+#[tokio::test]
+async fn a_quiet_subscription_takes_little_memory_also_after_a_message() {
+    const TOPICS: usize = 25_000;
+    let server = Server::start().await;
+    let mut client = NatsClient::connect(server.nats, &owner()).await;
+    // The route of a topic and the backlog take memory without any subscription, too.
+    let publish = |nth: usize| format!("PUB events.user.{nth} 0\r\n\r\n");
+    client.send(&String::from_iter((0..TOPICS).map(publish))).await;
+    client.ask("INFO").await;
+    let before = ALLOCATOR.current_usage();
+    let bytes_of_each = async || {
+        // Until the subscriptions are confirmed, and empty rings are freed.
+        time::pause();
+        sleep(Duration::from_secs(61)).await;
+        time::resume();
+        ALLOCATOR.current_usage().saturating_sub(before) / TOPICS
+    };
+    for nth in 0..TOPICS {
+        client.send(&format!("SUB events.user.{nth} {}\r\n", nth + 10)).await;
+    }
+    client.ask("INFO").await;
+    let quiet = bytes_of_each().await;
+    for nth in 0..TOPICS {
+        client.send(&publish(nth)).await;
+        let (_, message) = client.next().await;
+        assert!(message.starts_with("NATS/1.0\r\n"), "{message}");
+    }
+    client.ask("INFO").await;
+    let used = bytes_of_each().await;
+    println!("{quiet} and {used} bytes");
+    assert!(quiet < 1_600 && used < quiet + 450, "{quiet} and {used} bytes");
 }

@@ -54,6 +54,9 @@ use crate::interest::SharedInterest;
 use crate::memory_pool::MemoryPool;
 use crate::settings::InstanceSettings;
 
+/// The interval at which empty rings give their memory back. Doing that after each read would slow a message for a crowd by a tenth.
+const FREE_RINGS_SECONDS: u64 = 60;
+
 /// Ten isolated instances: each has its own lock, numbering, backlog, patterns and buffers. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Broker {
@@ -235,6 +238,9 @@ impl Broker {
             let raised = {
                 let mut locked = exchange.lock();
                 let state = &mut *locked;
+                if now.as_secs() / FREE_RINGS_SECONDS != state.now.as_secs() / FREE_RINGS_SECONDS {
+                    state.all_groups().for_each(|group| group.lock().ring.free_if_empty());
+                }
                 state.now = now;
                 state.timeline.record(now, self.timestamp(), state.backlog.head());
                 state.give_up_catch_ups(&mut pushed, |running| running.is_overdue(now));

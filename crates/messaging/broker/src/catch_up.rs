@@ -76,7 +76,7 @@ pub(crate) struct CatchUps {
     pub(crate) latest: u64,
     pub(crate) is_answered: bool,
     /// By slot: a seq that the source had passed before the group began. 0 for later sources.
-    passed: Vec<u64>,
+    passed: Box<[u64]>,
     open_ends: VecDeque<(NodeId, Earlier, Option<Place>)>,
     pub(crate) running: Vec<Running>,
     /// The first seq that was fetched of the present epoch of a source.
@@ -101,7 +101,7 @@ pub(crate) struct Running {
 }
 
 impl CatchUps {
-    pub(crate) fn new(since: Moment, number: u64, passed: Vec<u64>) -> Self {
+    pub(crate) fn new(since: Moment, number: u64, passed: Box<[u64]>) -> Self {
         Self {
             since,
             first: number,

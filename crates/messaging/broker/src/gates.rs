@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use crate::pattern_group::PatternGroup;
 
 /// Gate value that lets nothing through: no message has this seq.
@@ -30,7 +32,7 @@ pub(crate) struct Gates {
     /// Version of the interest that added the pattern.
     pub(crate) added: u64,
     /// Groups that subscribe to the pattern.
-    pub(crate) groups: Vec<Arc<PatternGroup>>,
+    pub(crate) groups: SmallVec<[Arc<PatternGroup>; 1]>,
     /// Number of taps that have the pattern.
     pub(crate) taps: usize,
     by_slot: Vec<Gate>,
@@ -54,12 +56,12 @@ impl Default for Gate {
 
 impl Gates {
     /// Creates the gates of a pattern that version `added` of the interest added. All are closed.
-    pub(crate) fn new(added: u64) -> Self {
+    pub(crate) fn new(added: u64, slots: usize) -> Self {
         Self {
             added,
-            groups: Vec::new(),
+            groups: SmallVec::new(),
             taps: 0,
-            by_slot: Vec::new(),
+            by_slot: Vec::with_capacity(slots),
         }
     }
 

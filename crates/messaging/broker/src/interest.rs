@@ -20,9 +20,8 @@ const MAX_LOGGED_CHANGES: usize = 1024;
 #[derive(Debug, Default)]
 pub struct Interest {
     version: u64,
-    entries: BTreeMap<(Instance, Pattern), Held>,
-    /// Number of entries of each instance.
-    counts: [usize; Instance::COUNT],
+    /// For each instance.
+    entries: [BTreeMap<Pattern, Held>; Instance::COUNT],
     log: VecDeque<Change>,
     /// The queue groups whose number of members has changed, by the number of their last change.
     resized: BTreeMap<u64, QueueSize>,
@@ -123,10 +122,12 @@ impl Interest {
 
     /// All patterns.
     pub fn entries(&self) -> impl Iterator<Item = InterestEntry> {
-        self.entries.iter().map(|((instance, pattern), held)| InterestEntry {
-            instance: *instance,
-            pattern: pattern.clone(),
-            added: held.added,
+        std::iter::zip(Instance::ALL, &self.entries).flat_map(|(instance, entries)| {
+            entries.iter().map(move |(pattern, held)| InterestEntry {
+                instance,
+                pattern: pattern.clone(),
+                added: held.added,
+            })
         })
     }
 
@@ -153,18 +154,17 @@ impl Interest {
 
     /// Whether any pattern is of this instance.
     pub fn has_instance(&self, instance: Instance) -> bool {
-        self.counts[instance.index()] > 0
+        !self.entries[instance.index()].is_empty()
     }
 
     /// Number of patterns.
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.iter().map(BTreeMap::len).sum()
     }
 
     /// Version that added a pattern, if it is in the set.
     pub(crate) fn added(&self, instance: Instance, pattern: &Pattern) -> Option<u64> {
-        // Looking up a tuple key takes a clone of the pattern; this is not a hot path.
-        self.entries.get(&(instance, pattern.clone())).map(|held| held.added)
+        self.entries[instance.index()].get(pattern).map(|held| held.added)
     }
 
     /// Whether these patterns (without duplicates) are all in the set, or fit within `most` patterns.
@@ -172,14 +172,14 @@ impl Interest {
         let new = patterns
             .iter()
             .filter(|pattern| self.added(instance, pattern).is_none());
-        let free = most.saturating_sub(self.entries.len());
+        let free = most.saturating_sub(self.len());
         patterns.len() <= free || new.count() <= free
     }
 
     /// Records that one more group needs the pattern. Returns the version that has added it.
     pub(crate) fn hold(&mut self, instance: Instance, pattern: &Pattern) -> u64 {
         let next = self.version + 1;
-        let held = self.entries.entry((instance, pattern.clone())).or_insert(Held {
+        let held = self.entries[instance.index()].entry(pattern.clone()).or_insert(Held {
             added: next,
             holders: 0,
             resize: 0,
@@ -194,20 +194,20 @@ impl Interest {
 
     /// Records that one group fewer needs the pattern.
     pub(crate) fn release(&mut self, instance: Instance, pattern: &Pattern) {
-        let key = (instance, pattern.clone());
-        let Some(held) = self.entries.get_mut(&key) else { return };
+        let entries = &mut self.entries[instance.index()];
+        let Some(held) = entries.get_mut(pattern) else { return };
         held.holders -= 1;
         if held.holders == 0 || is_planted(Planted::SharedPatternRemoved) {
             let added = held.added;
             self.resized.remove(&held.resize);
-            self.entries.remove(&key);
+            entries.remove(pattern);
             self.log_change(instance, pattern, added, false);
         }
     }
 
     /// Records the number of members of a queue group, if its pattern is in the set.
     pub(crate) fn resize(&mut self, instance: Instance, pattern: &Pattern, members: usize) {
-        let Some(held) = self.entries.get_mut(&(instance, pattern.clone())) else {
+        let Some(held) = self.entries[instance.index()].get_mut(pattern) else {
             return;
         };
         let members = u32::try_from(members.max(1)).unwrap_or(u32::MAX);
@@ -226,10 +226,6 @@ impl Interest {
 
     fn log_change(&mut self, instance: Instance, pattern: &Pattern, entry_added: u64, added: bool) {
         self.version += 1;
-        match added {
-            true => self.counts[instance.index()] += 1,
-            false => self.counts[instance.index()] -= 1,
-        }
         if self.log.len() == MAX_LOGGED_CHANGES {
             self.log.pop_front();
         }

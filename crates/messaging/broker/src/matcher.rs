@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use bellwether_message::{Pattern, Topic};
 use foldhash::fast::RandomState;
+use smallvec::SmallVec;
 
 /// Values with patterns, searched by topic. A pattern can have several values.
 ///
@@ -11,24 +12,26 @@ use foldhash::fast::RandomState;
 /// with the number of patterns.
 #[derive(Debug)]
 pub struct Matcher<T> {
+    /// The values of a pattern that ends here. Most have one.
+    here: SmallVec<[T; 1]>,
+    /// `None` if no pattern has further levels. With a topic for each user, that holds for nearly all levels.
+    below: Option<Box<Below<T>>>,
+}
+
+#[derive(Debug)]
+struct Below<T> {
     /// The levels below each word.
-    words: HashMap<Box<str>, Self, RandomState>,
+    words: HashMap<SmallVec<[u8; 8]>, Matcher<T>, RandomState>,
     /// `+`, or `*` before the last level: matches exactly one level, whatever its name.
-    any: Option<Box<Self>>,
-    /// The values of a pattern that ends here.
-    here: Vec<T>,
+    any: Matcher<T>,
     /// The values of a pattern that ends with `*` after this level: they match everything below it.
-    all_below: Vec<T>,
+    all: Vec<T>,
 }
 
 impl<T> Default for Matcher<T> {
     fn default() -> Self {
-        Self {
-            words: HashMap::default(),
-            any: None,
-            here: Vec::new(),
-            all_below: Vec::new(),
-        }
+        let (here, below) = Default::default();
+        Self { here, below }
     }
 }
 
@@ -37,14 +40,18 @@ impl<T> Matcher<T> {
     pub fn insert(&mut self, pattern: &Pattern, value: T) {
         let mut level = self;
         let mut levels = pattern.levels().peekable();
-        loop {
-            match (levels.next(), levels.peek().is_none()) {
-                (None, _) => return level.here.push(value),
-                (Some("*"), true) => return level.all_below.push(value),
-                (Some("*" | "+"), _) => level = level.any.get_or_insert_default(),
-                (Some(word), _) => level = level.words.entry(word.into()).or_default(),
-            }
+        while let Some(word) = levels.next() {
+            let below = level.below.get_or_insert_with(|| {
+                let (words, any, all) = Default::default();
+                Box::new(Below { words, any, all })
+            });
+            level = match word {
+                "*" if levels.peek().is_none() => return below.all.push(value),
+                "*" | "+" => &mut below.any,
+                word => below.words.entry(word.as_bytes().into()).or_default(),
+            };
         }
+        level.here.push(value);
     }
 
     /// Removes the values of `pattern` for which `keep` returns false, and the branches that only they needed.
@@ -64,7 +71,7 @@ impl<T> Matcher<T> {
     pub fn for_each_match<'a>(&'a self, topic: &str, mut found: impl FnMut(&'a T)) {
         if !Topic::is_of_mesh(topic) {
             self.visit(Some(topic), &mut found);
-        } else if let Some(level) = self.words.get(Topic::MESH) {
+        } else if let Some(level) = (self.below.as_ref()).and_then(|below| below.words.get(Topic::MESH.as_bytes())) {
             level.visit(topic.split_once(':').map(|(_, below)| below), &mut found);
         }
     }
@@ -76,46 +83,49 @@ impl<T> Matcher<T> {
             self.here.iter().for_each(found);
             return;
         };
-        self.all_below.iter().for_each(&mut *found);
+        let Some(below) = &self.below else { return };
+        below.all.iter().for_each(&mut *found);
         // Levels are short, so `split_once` would spend most of its time on preparing the search.
-        let (word, below) = match topic.bytes().position(|byte| byte == b':') {
+        let (word, rest) = match topic.bytes().position(|byte| byte == b':') {
             Some(end) => (&topic[..end], Some(&topic[end + 1..])),
             None => (topic, None),
         };
-        if let Some(level) = self.words.get(word) {
-            level.visit(below, found);
+        if let Some(level) = below.words.get(word.as_bytes()) {
+            level.visit(rest, found);
         }
-        if let Some(level) = &self.any {
-            level.visit(below, found);
+        if !below.any.is_empty() {
+            below.any.visit(rest, found);
         }
     }
 
     fn retain_below(&mut self, levels: &[&str], keep: impl FnMut(&T) -> bool) {
-        match levels {
-            [] => self.here.retain(keep),
-            ["*"] => self.all_below.retain(keep),
-            ["*" | "+", below @ ..] => {
-                if let Some(level) = &mut self.any {
-                    level.retain_below(below, keep);
+        match (levels, &mut self.below) {
+            ([], _) => retain(&mut self.here, keep),
+            (_, None) => {}
+            (["*"], Some(below)) => below.all.retain(keep),
+            (["*" | "+", rest @ ..], Some(below)) => below.any.retain_below(rest, keep),
+            ([word, rest @ ..], Some(below)) => {
+                if let Some(level) = below.words.get_mut(word.as_bytes()) {
+                    level.retain_below(rest, keep);
                     if level.is_empty() {
-                        self.any = None;
-                    }
-                }
-            }
-            [word, below @ ..] => {
-                if let Some(level) = self.words.get_mut(*word) {
-                    level.retain_below(below, keep);
-                    if level.is_empty() {
-                        self.words.remove(*word);
+                        below.words.remove(word.as_bytes());
                     }
                 }
             }
         }
+        (self.below).take_if(|below| below.words.is_empty() && below.any.is_empty() && below.all.is_empty());
     }
 
     fn is_empty(&self) -> bool {
-        self.words.is_empty() && self.any.is_none() && self.here.is_empty() && self.all_below.is_empty()
+        self.here.is_empty() && self.below.is_none()
     }
+}
+
+/// Keeps the values for which `keep` holds. Faster than `SmallVec::retain` for a pattern that all clients have.
+pub(crate) fn retain<T>(values: &mut SmallVec<[T; 1]>, keep: impl FnMut(&T) -> bool) {
+    let mut kept = std::mem::take(values).into_vec();
+    kept.retain(keep);
+    *values = kept.into();
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Pattern groups: subscriptions with equal patterns, which share one ring buffer.
 
+use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::sync::MutexGuard;
 use std::task::Waker;
@@ -7,16 +8,15 @@ use std::task::Waker;
 use bellwether_lock::Mutex;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Pattern, SubscriptionScope};
+use smallvec::SmallVec;
 
-use crate::InstanceSettings;
 use crate::catch_up::{CatchUps, Running};
 use crate::delivery::{Delivery, Gap};
 use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::ring::Ring;
 
-/// What the subscriptions of a group have in common: their patterns, sorted and without duplicates, their scope, and
-/// whether they catch up.
-pub(crate) type GroupKey = (Box<[Pattern]>, SubscriptionScope, bool);
+/// The patterns of a subscription, sorted and without duplicates. Most have one.
+pub(crate) type Patterns = SmallVec<[Pattern; 1]>;
 
 /// The subscriptions of one instance that have the same patterns and scope.
 ///
@@ -24,8 +24,7 @@ pub(crate) type GroupKey = (Box<[Pattern]>, SubscriptionScope, bool);
 /// matches. Before that it would get some and miss others.
 #[derive(Debug)]
 pub(crate) struct PatternGroup {
-    /// Sorted, without duplicates.
-    pub(crate) patterns: Box<[Pattern]>,
+    pub(crate) patterns: Patterns,
     /// [`SubscriptionScope::Zone`] only if this node is in a zone.
     pub(crate) scope: SubscriptionScope,
     pub(crate) catches_up: bool,
@@ -48,12 +47,7 @@ pub(crate) struct Inner {
 }
 
 impl PatternGroup {
-    pub(crate) fn new(
-        (patterns, scope, catches_up): GroupKey,
-        catch_ups: Option<CatchUps>,
-        settings: &InstanceSettings,
-    ) -> Self {
-        let ring = Ring::new(settings);
+    pub(crate) fn new(patterns: Patterns, scope: SubscriptionScope, catches_up: bool, ring: Ring) -> Self {
         let holds_back = patterns.iter().all(|pattern| pattern.queue().is_none());
         Self {
             patterns,
@@ -64,13 +58,13 @@ impl PatternGroup {
                 live_from: Vec::new(),
                 is_filling: false,
                 may_take: None,
-                catch_ups: catch_ups.map(Box::new),
+                catch_ups: None,
                 holds_back,
             }),
         }
     }
 
-    /// A key for sorting that differs between any two groups.
+    /// What its subscriptions have in common. It differs between any two groups, except the members of a queue group.
     pub(crate) fn order(&self) -> (&[Pattern], bool, bool) {
         (&self.patterns, self.scope == SubscriptionScope::Zone, self.catches_up)
     }
@@ -82,6 +76,20 @@ impl PatternGroup {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
+    }
+}
+
+impl PartialEq for PatternGroup {
+    fn eq(&self, other: &Self) -> bool {
+        self.order() == other.order()
+    }
+}
+
+impl Eq for PatternGroup {}
+
+impl Hash for PatternGroup {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.order().hash(state);
     }
 }
 

@@ -11,17 +11,20 @@ mod lag;
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::{Arc, LazyLock};
 use std::task::Waker;
 use std::time::Duration;
 
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, Envelope};
+use bellwether_message::{Batch, Envelope, Instance, OnDemand, SharedDefault};
+use smallvec::SmallVec;
 
 use self::budget::Counted;
 pub(crate) use self::capacity::usable_capacity;
 pub(crate) use self::cursor::CursorId;
 use self::cursor::{Cursor, Rearmost};
 use self::lag::Lag;
+use crate::client_memory::ClientMemory;
 use crate::client_task::ClientTask;
 use crate::delivery::{Delivery, GapCause};
 use crate::footprint::Footprint;
@@ -35,29 +38,47 @@ const READ_BYTES: usize = 256 * 1024;
 /// Buffer of the subscriptions of one group.
 #[derive(Debug)]
 pub(crate) struct Ring {
-    items: VecDeque<Item>,
+    /// Made for the first item, since most topics are quiet.
+    held: OnDemand<Held>,
     /// Position of the first item; positions never repeat.
     start: u64,
-    bytes: usize,
-    /// Set once a client has read the ring.
-    counted: Option<Box<Counted>>,
+    /// Set once a client reads the ring.
+    memory: Option<Arc<ClientMemory>>,
+    instance: Instance,
     max_messages: usize,
     max_bytes: usize,
     overflow: Overflow,
-    cursors: Vec<Option<Cursor>>,
+    cursors: SmallVec<[Option<Cursor>; 1]>,
     /// Number of cursors, those that have ended included.
-    readers: usize,
+    readers: u32,
+    /// Number of cursors of clients.
+    clients: u32,
     /// Number of cursors that have a waker.
-    asleep: usize,
+    asleep: u32,
     rearmost: Rearmost,
+    closed: bool,
+}
+
+/// The items of a ring, and all that it needs only while it has some.
+#[derive(Debug, Default)]
+struct Held {
+    items: VecDeque<Item>,
+    bytes: usize,
+    counted: Counted,
     /// One entry for each set of cursors that fell behind at the same item.
-    lags: Vec<Option<Lag>>,
+    lags: SmallVec<[Option<Lag>; 1]>,
     /// Number of cursors that have missed items and not read the gap yet.
     lagging: usize,
     /// Position of the rearmost cursor, and the time when a waiting publisher first found it there.
     rearmost_since: Option<(u64, Duration)>,
     footprint: Footprint,
-    closed: bool,
+}
+
+impl SharedDefault for Held {
+    fn shared() -> &'static Self {
+        static EMPTY: LazyLock<Held> = LazyLock::new(Held::default);
+        &EMPTY
+    }
 }
 
 /// A [`Delivery`] in a third of its size. A message for a crowd is in the ring of each client that has patterns of its own.
@@ -103,23 +124,20 @@ pub(crate) enum Read {
 
 impl Ring {
     /// Creates an empty ring. It keeps at least one item, however large.
-    pub(crate) fn new(settings: &InstanceSettings) -> Self {
+    pub(crate) fn new(instance: Instance, settings: &InstanceSettings) -> Self {
         Self {
-            items: VecDeque::new(),
+            held: OnDemand::default(),
             start: 0,
-            bytes: 0,
-            counted: None,
+            memory: None,
+            instance,
             max_messages: settings.queue_messages,
             max_bytes: settings.queue_bytes,
             overflow: settings.overflow,
-            cursors: Vec::with_capacity(1),
+            cursors: SmallVec::new(),
             readers: 0,
+            clients: 0,
             asleep: 0,
             rearmost: Rearmost::default(),
-            lags: Vec::new(),
-            lagging: 0,
-            rearmost_since: None,
-            footprint: Footprint::default(),
             closed: false,
         }
     }
@@ -135,15 +153,15 @@ impl Ring {
     }
 
     fn append(&mut self, item: Delivery) {
-        let cost = item.cost();
-        self.bytes += cost;
-        self.items.push_back(match item {
+        let (held, cost) = (&mut *self.held, item.cost());
+        held.bytes += cost;
+        held.items.push_back(match item {
             Delivery::Message(envelope) => {
-                self.footprint.add(1, cost, envelope.piece());
+                held.footprint.add(1, cost, envelope.piece());
                 Item::Message(envelope)
             }
             other => {
-                self.footprint.add_cost(1, cost);
+                held.footprint.add_cost(1, cost);
                 Item::Other(Box::new(other))
             }
         });
@@ -154,25 +172,23 @@ impl Ring {
         if range.is_empty() || self.skip_without_readers(range.len()) {
             return 0;
         }
+        let (held, messages) = (&mut *self.held, range.len());
         let cost = range.clone().map(|index| batch.cost_at(index)).sum();
-        self.footprint.add(range.len(), cost, batch.piece());
-        self.bytes += cost;
-        let messages = range.len();
-        self.items.extend(batch.clone().range(range).map(Item::Message));
+        held.footprint.add(messages, cost, batch.piece());
+        held.bytes += cost;
+        held.items.extend(batch.clone().range(range).map(Item::Message));
         if messages > 1 && is_planted(Planted::SwappedInBatch) {
-            self.items.swap(self.items.len() - 2, self.items.len() - 1);
+            held.items.swap(held.items.len() - 2, held.items.len() - 1);
         }
         self.enforce_bounds(wake)
     }
 
     /// Whether all cursors have stopped. If so, the new items only take up positions and are not kept.
     fn skip_without_readers(&mut self, items: usize) -> bool {
-        let has_no_readers = self.rearmost.cursors == 0 && self.lagging == 0;
+        let has_no_readers = self.rearmost.cursors == 0 && self.held.lagging == 0;
         if has_no_readers {
             self.start = self.end() + items as u64;
-            self.items.clear();
-            self.footprint.clear();
-            self.bytes = 0;
+            self.held.reset();
         }
         has_no_readers
     }
@@ -180,14 +196,15 @@ impl Ring {
     /// Enforces the bounds after an addition, and wakes readers. Returns the number of deliveries lost.
     fn enforce_bounds(&mut self, wake: &mut Vec<Waker>) -> u64 {
         let mut lost = 0;
-        while self.items.len() > 1
+        while self.held.items.len() > 1
             && !is_planted(Planted::QueueUnbounded)
-            && (self.items.len() > self.max_messages || self.bytes > self.max_bytes)
+            && (self.held.items.len() > self.max_messages || self.held.bytes > self.max_bytes)
         {
             lost += self.drop_oldest();
         }
-        if self.footprint.is_excessive() && !self.is_counted() {
-            self.footprint.shrink(self.items.iter_mut().map(Item::message));
+        if self.held.footprint.is_excessive() && !self.is_counted() {
+            let held = &mut *self.held;
+            held.footprint.shrink(held.items.iter_mut().map(Item::message));
         }
         self.wake_all(wake);
         lost
@@ -199,7 +216,7 @@ impl Ring {
         self.max_messages = settings.queue_messages;
         self.max_bytes = settings.queue_bytes;
         self.overflow = settings.overflow;
-        match self.items.len() > self.max_messages || self.bytes > self.max_bytes {
+        match self.held.items.len() > self.max_messages || self.held.bytes > self.max_bytes {
             true => self.enforce_bounds(wake),
             false => 0,
         }
@@ -280,23 +297,30 @@ impl Ring {
         Read::Some { messages }
     }
 
+    /// Frees the memory for items, unless a reader has yet to get an item or a gap.
+    pub(crate) fn free_if_empty(&mut self) {
+        if self.held.items.is_empty() && self.held.lagging == 0 {
+            self.held.reset();
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
-        self.items.len()
+        self.held.items.len()
     }
 
     /// Index of the first item that a cursor at this position has not read.
     fn index_of(&self, position: u64) -> usize {
         let read = usize::try_from(position.saturating_sub(self.start)).unwrap_or(usize::MAX);
-        read.min(self.items.len())
+        read.min(self.held.items.len())
     }
 
     pub(crate) fn end(&self) -> u64 {
-        self.start + self.items.len() as u64
+        self.start + self.held.items.len() as u64
     }
 
     /// The time by the clock of the budget.
     fn now(&self) -> u64 {
-        self.counted.as_ref().map_or(0, |counted| counted.memory.now())
+        self.memory.as_ref().map_or(0, |memory| memory.now())
     }
 
     fn wake_all(&mut self, wake: &mut Vec<Waker>) {
@@ -315,9 +339,9 @@ impl Ring {
     /// Appends the next items of a cursor at this position to `out`. Returns its new position, and how many of them are
     /// messages.
     fn take_items(&mut self, position: u64, max_bytes: usize, out: &mut VecDeque<Delivery>) -> (u64, u64) {
-        let begin = self.index_of(position);
+        let (begin, held) = (self.index_of(position), &mut *self.held);
         let (mut taken, mut bytes, mut messages) = (0, 0, 0);
-        for item in self.items.range(begin..).take(READ_MESSAGES) {
+        for item in held.items.range(begin..).take(READ_MESSAGES) {
             if bytes >= max_bytes {
                 break;
             }
@@ -327,11 +351,11 @@ impl Ring {
         }
         if self.readers == 1 {
             // There is no other reader: move the items instead of counting references up and down.
-            self.bytes -= self.items.drain(..begin).map(|item| item.cost()).sum::<usize>() + bytes;
-            out.extend(self.items.drain(..taken).map(Item::into_delivery));
+            held.bytes -= held.items.drain(..begin).map(|item| item.cost()).sum::<usize>() + bytes;
+            out.extend(held.items.drain(..taken).map(Item::into_delivery));
             self.start = position + taken as u64;
         } else {
-            out.extend(self.items.range(begin..begin + taken).cloned().map(Item::into_delivery));
+            out.extend(held.items.range(begin..begin + taken).cloned().map(Item::into_delivery));
         }
         (position + taken as u64, messages)
     }
@@ -340,14 +364,14 @@ impl Ring {
     /// there is.
     fn trim(&mut self) {
         self.drop_read_items();
-        if self.items.is_empty() {
-            self.footprint.clear();
+        if let Some(held) = self.held.if_present().filter(|held| held.items.is_empty()) {
+            held.footprint.clear();
         }
         self.count_dropped();
     }
 
     fn drop_read_items(&mut self) {
-        if self.lagging > 0 {
+        if self.held.lagging > 0 {
             return;
         }
         // No cursor reads any more, though some may remain to keep their group alive.
@@ -356,25 +380,27 @@ impl Ring {
             _ => self.rearmost.position.max(self.start),
         };
         while self.start < keep_from {
-            let Some(item) = self.items.pop_front() else { break };
-            self.bytes -= item.cost();
+            let Some(item) = self.held.items.pop_front() else { break };
+            self.held.bytes -= item.cost();
             self.start += 1;
         }
     }
 
     fn drop_oldest(&mut self) -> u64 {
-        let Some(item) = self.items.pop_front() else { return 0 };
-        self.bytes -= item.cost();
+        let Some(item) = self.held.items.pop_front() else {
+            return 0;
+        };
+        self.held.bytes -= item.cost();
         if self.rearmost.cursors > 0 && self.rearmost.position <= self.start {
             self.fall_behind();
         }
         self.start += 1;
         let item = item.into_delivery();
-        for lag in self.lags.iter_mut().flatten() {
+        for lag in self.held.lags.iter_mut().flatten() {
             lag.miss(&item);
         }
         if matches!(item, Delivery::Message(_)) {
-            self.lagging as u64
+            self.held.lagging as u64
         } else {
             0
         }
@@ -382,7 +408,7 @@ impl Ring {
 }
 
 /// Puts an item into the first free place, and returns its index.
-fn insert<T>(places: &mut Vec<Option<T>>, item: T) -> usize {
+fn insert<T>(places: &mut SmallVec<[Option<T>; 1]>, item: T) -> usize {
     let free = places.iter().position(Option::is_none).unwrap_or(places.len());
     match places.get_mut(free) {
         Some(place) => *place = Some(item),

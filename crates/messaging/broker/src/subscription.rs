@@ -34,9 +34,9 @@ pub struct Subscription {
 #[derive(Debug)]
 pub(crate) struct Since {
     /// The last seq of each feed. The subscription receives later messages.
-    pub(crate) last_seqs: Vec<LastSeq>,
+    pub(crate) last_seqs: Box<[LastSeq]>,
     /// The sources with which its group was catching up.
-    pub(crate) catching_up: Vec<Arc<Source>>,
+    pub(crate) catching_up: Box<[Arc<Source>]>,
 }
 
 /// A subscribe that waits for other nodes. Dropping this says that it is answered: a subscription that catches up then

@@ -31,6 +31,7 @@ mod envelope;
 mod head;
 mod headers;
 mod held_once;
+mod on_demand;
 mod publisher_headers;
 mod record;
 #[cfg(test)]
@@ -79,6 +80,7 @@ pub use self::later::{Due, LaterId, LaterIdError};
 pub use self::mac::TAG_BYTES;
 pub use self::message_id::{MessageId, MessageIdError};
 pub use self::node_id::{LabelEnd, MAX_NODE_ID_BYTES, MAX_NODE_LABEL_BYTES, NodeId, NodeIdError};
+pub use self::on_demand::{OnDemand, SharedDefault};
 pub use self::open::{MAX_BODY_BYTES, Opener, Verified, VerifyError};
 pub use self::order_key::{OrderKey, OrderKeyError};
 pub use self::pattern::Pattern;

@@ -17,7 +17,8 @@ const SUBSCRIPTION_WORK: usize = 8;
 impl Client {
     pub(super) fn on_subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<Outcome, Fault> {
         let refused = |reason: &str| Fault::not_subscribed(subject, reason);
-        let pattern = SubjectPattern::parse(subject, self.server.naming).map_err(|err| match err {
+        let parsed = SubjectPattern::parse_with_patterns(subject, self.server.naming);
+        let (pattern, without_queue) = parsed.map_err(|err| match err {
             SubjectError::Invalid => Fault::Subject,
             err => refused(&err.to_string()),
         })?;
@@ -30,7 +31,7 @@ impl Client {
             Some(queue) => pattern
                 .queue_patterns(queue)
                 .ok_or_else(|| refused("the name of the queue group is too long or has a control character"))?,
-            None => pattern.instance_patterns(),
+            None => without_queue,
         };
         let Some(session) = &self.session else {
             return Err(Fault::Authorization);

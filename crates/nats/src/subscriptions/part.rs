@@ -1,10 +1,13 @@
 //! The part of a subscription that lies in one instance.
 
 use std::collections::VecDeque;
+use std::mem::take;
+use std::sync::LazyLock;
 use std::task::{Context, Poll};
 
 use bellwether::{Delivery, MemoryPool, Subscription};
 use bellwether_delivery::Place;
+use bellwether_message::{OnDemand, SharedDefault};
 
 use crate::destination::Destination;
 
@@ -14,6 +17,12 @@ pub(crate) struct Part {
     pub(crate) entry: u64,
     /// `None` once the client has ended the subscription.
     pub(super) live: Option<Subscription>,
+    /// Only for a subscription that has had deliveries.
+    pub(super) active: OnDemand<Active>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Active {
     /// Deliveries that were taken from the subscription; when it was ended, all that had arrived.
     pub(super) taken: VecDeque<Delivery>,
     destination: Destination,
@@ -21,14 +30,19 @@ pub(crate) struct Part {
     pub(super) marked: usize,
 }
 
+impl SharedDefault for Active {
+    fn shared() -> &'static Self {
+        static EMPTY: LazyLock<Active> = LazyLock::new(Active::default);
+        &EMPTY
+    }
+}
+
 impl Part {
     pub(super) fn new(entry: u64, subscription: Subscription) -> Self {
         Self {
             entry,
             live: Some(subscription),
-            taken: VecDeque::new(),
-            destination: Destination::default(),
-            marked: 0,
+            active: OnDemand::default(),
         }
     }
 
@@ -40,43 +54,52 @@ impl Part {
         pool: &MemoryPool,
         max_bytes: usize,
     ) -> Poll<Option<(&Delivery, &mut Destination)>> {
-        if self.taken.is_empty() {
+        if self.active.taken.is_empty() {
+            // While nothing arrives, a subscription takes no memory for deliveries.
+            let mut taken = self
+                .active
+                .if_present()
+                .map(|active| take(&mut active.taken))
+                .unwrap_or_default();
             let polled = match &mut self.live {
-                Some(subscription) => {
-                    if Place::poll_next_of(pool, subscription, false, context).is_pending() {
-                        // A `PONG` does not wait for memory.
-                        self.marked = 0;
-                        return Poll::Pending;
-                    }
+                Some(subscription) => match Place::poll_next_of(pool, subscription, false, context) {
+                    Poll::Pending => Poll::Pending,
                     // A later message may have to wait for memory.
-                    let max_bytes = if pool.is_full() { 1 } else { max_bytes };
-                    subscription.poll_many(context, max_bytes, &mut self.taken)
-                }
+                    _ => subscription.poll_many(context, if pool.is_full() { 1 } else { max_bytes }, &mut taken),
+                },
                 None => Poll::Ready(false),
             };
-            if self.taken.is_empty() {
-                // While nothing arrives, a subscription takes no memory for deliveries.
-                self.taken = VecDeque::new();
-                self.marked = 0;
+            if taken.is_empty() {
+                // A `PONG` does not wait for memory either.
+                self.mark(0);
                 return polled.map(|_| None);
             }
+            self.active.taken = taken;
         }
-        Poll::Ready(self.taken.front().zip(Some(&mut self.destination)))
+        let active = &mut *self.active;
+        Poll::Ready(active.taken.front().zip(Some(&mut active.destination)))
+    }
+
+    /// Sets the number of deliveries that come before the next `PONG`.
+    pub(super) fn mark(&mut self, deliveries: usize) {
+        if self.active.marked != deliveries {
+            self.active.marked = deliveries;
+        }
     }
 
     /// Whether deliveries have left the buffer of the subscription. They count nowhere until they are in the output.
     pub(crate) fn has_taken(&self) -> bool {
-        self.live.is_some() && !self.taken.is_empty()
+        self.live.is_some() && !self.active.taken.is_empty()
     }
 
     /// Removes the delivery that [`poll_next`](Self::poll_next) has returned.
     pub(crate) fn remove_next(&mut self) {
-        self.taken.pop_front();
-        self.marked = self.marked.saturating_sub(1);
+        self.active.taken.pop_front();
+        self.active.marked = self.active.marked.saturating_sub(1);
     }
 
     pub(super) fn unread(&self) -> usize {
-        self.taken.len() + self.live.as_ref().map_or(0, Subscription::unread)
+        self.active.taken.len() + self.live.as_ref().map_or(0, Subscription::unread)
     }
 
     /// Ends the subscription, but keeps its pending messages. Returns whether there are any.
@@ -88,9 +111,9 @@ impl Part {
                 && let Some(delivery) = subscription.try_next()
             {
                 unread -= usize::from(matches!(delivery, Delivery::Message(_)));
-                self.taken.push_back(delivery);
+                self.active.taken.push_back(delivery);
             }
         }
-        !self.taken.is_empty()
+        !self.active.taken.is_empty()
     }
 }

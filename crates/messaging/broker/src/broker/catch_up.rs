@@ -223,7 +223,7 @@ impl State {
         catch_ups.running.push(running);
         self.waiting.push(Waiting {
             group: Arc::downgrade(group),
-            patterns: group.patterns.clone(),
+            patterns: group.patterns[..].into(),
             missed,
         });
     }

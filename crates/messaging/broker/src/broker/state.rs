@@ -1,10 +1,11 @@
 //! The state of an instance that its lock protects: the backlog, and the subscriptions.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::{Envelope, Instance, Pattern, Sealer, Segment};
+use foldhash::fast::RandomState;
 
 use super::budget::Filling;
 use super::sources::SlotState;
@@ -15,7 +16,8 @@ use crate::backlog::Backlog;
 use crate::catch_up::{CatchUps, Moment};
 use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
 use crate::interest::{Interest, SharedInterest};
-use crate::pattern_group::{GroupKey, PatternGroup};
+use crate::matcher::retain;
+use crate::pattern_group::PatternGroup;
 use crate::queue_group::{Choices, Dropped, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
@@ -24,6 +26,8 @@ use crate::timeline::Timeline;
 
 /// Maximum number of queue groups without members whose dropped messages are remembered. When full, the oldest is forgotten.
 const MAX_UNTOLD: usize = 256;
+
+type GatesByPattern = HashMap<Pattern, Gates, RandomState>;
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -38,7 +42,8 @@ pub(super) struct State {
     pub(super) timeline: Timeline,
     /// Memory for copies of messages that this node's buffers receive while the batch is still open.
     pub(super) segment: Segment,
-    pub(super) groups: HashMap<GroupKey, Arc<PatternGroup>>,
+    /// With the standard hasher, which simulations seed: its order decides who is woken first.
+    pub(super) groups: HashSet<Arc<PatternGroup>>,
     /// Number of subscriptions ever made. It tells whether a subscription is older than an event.
     pub(super) subscribed: u64,
     /// The groups that wait for messages that they may have missed, by the numbers of their first subscriptions.
@@ -59,7 +64,7 @@ pub(super) struct State {
     /// Which groups get the messages of a topic.
     pub(super) routes: Routes,
     /// From which seq on each source sends the messages of a pattern, for each scope.
-    gates: [HashMap<Pattern, Gates>; 2],
+    gates: [GatesByPattern; 2],
     /// The scopes whose interest has the patterns of subscriptions.
     pub(super) scopes: &'static [Scope],
     /// By their ids.
@@ -99,7 +104,7 @@ impl State {
             sealer,
             segment: Segment::default(),
             timeline: Timeline::default(),
-            groups: HashMap::new(),
+            groups: HashSet::new(),
             subscribed: 0,
             catching_up: BTreeMap::new(),
             waiting: Vec::new(),
@@ -191,13 +196,13 @@ impl State {
     /// `since`: when the group begins, if it catches up.
     pub(super) fn add_group(
         &mut self,
-        key: GroupKey,
+        group: PatternGroup,
         since: Option<Moment>,
         max_patterns: usize,
     ) -> Result<Arc<PatternGroup>, SubscribeError> {
         let passed = (0..self.slots.len()).map(|slot| self.passed(SourceSlot(slot)));
-        let catch_ups = since.map(|since| CatchUps::new(since, self.subscribed, passed.collect()));
-        let group = Arc::new(PatternGroup::new(key.clone(), catch_ups, &self.settings));
+        group.lock().catch_ups = since.map(|since| Box::new(CatchUps::new(since, self.subscribed, passed.collect())));
+        let group = Arc::new(group);
         let patterns = &group.patterns;
         {
             // All stay locked, so that other instances cannot take the capacity meanwhile.
@@ -210,7 +215,8 @@ impl State {
             }
             for ((interest, gates), scope) in interests.iter_mut().zip(&mut self.gates).zip(self.scopes) {
                 for pattern in patterns.iter().filter(|_| group.receives(*scope)) {
-                    hold(interest, gates, self.instance, pattern).groups.push(group.clone());
+                    let gates = hold(interest, gates, (self.instance, pattern), self.slots.len());
+                    gates.groups.push(group.clone());
                 }
             }
         }
@@ -218,9 +224,11 @@ impl State {
             self.change_queue_group(queue_group, |queue_group| queue_group.add_worker(group.clone()));
         } else {
             self.routes.add_group(&group);
-            self.groups.insert(key, group.clone());
+            self.groups.insert(group.clone());
         }
-        (0..self.last_seqs.len()).for_each(|slot| self.refresh_group(&group, SourceSlot(slot)));
+        // From the last slot on, so that `live_from` is allocated once.
+        let slots = (0..self.last_seqs.len()).rev();
+        slots.for_each(|slot| self.refresh_group(&group, SourceSlot(slot)));
         Ok(group)
     }
 
@@ -229,14 +237,13 @@ impl State {
             self.change_queue_group(queue_group, |queue_group| queue_group.remove_worker(group));
         } else {
             self.routes.remove_group(group);
-            self.groups
-                .remove(&(group.patterns.clone(), group.scope, group.catches_up));
+            self.groups.remove(group);
         }
         self.filling.groups.retain(|known| !Arc::ptr_eq(known, group));
         for scope in self.scopes.iter().filter(|scope| group.receives(**scope)) {
             for pattern in &group.patterns {
                 self.release(*scope, pattern, |gates| {
-                    gates.groups.retain(|known| !Arc::ptr_eq(known, group))
+                    retain(&mut gates.groups, |known| !Arc::ptr_eq(known, group))
                 });
             }
         }
@@ -263,7 +270,12 @@ impl State {
     /// Records that one more group or tap needs a pattern. The caller adds it to the gates that are returned.
     pub(super) fn hold(&mut self, scope: Scope, pattern: &Pattern) -> &mut Gates {
         let gates = &mut self.gates[scope as usize];
-        hold(&mut self.interest.lock(scope), gates, self.instance, pattern)
+        hold(
+            &mut self.interest.lock(scope),
+            gates,
+            (self.instance, pattern),
+            self.slots.len(),
+        )
     }
 
     /// Records that one group or tap fewer needs a pattern. `remove` takes it out of the gates.
@@ -282,16 +294,16 @@ impl State {
         self.slots.get(slot.0).map_or(Scope::Mesh, |known| known.scope)
     }
 
-    pub(super) fn gates(&self, scope: Scope) -> &HashMap<Pattern, Gates> {
+    pub(super) fn gates(&self, scope: Scope) -> &GatesByPattern {
         &self.gates[scope as usize]
     }
 
-    pub(super) fn gates_mut(&mut self, scope: Scope) -> &mut HashMap<Pattern, Gates> {
+    pub(super) fn gates_mut(&mut self, scope: Scope) -> &mut GatesByPattern {
         &mut self.gates[scope as usize]
     }
 
     /// The gates of the scope of a source.
-    pub(super) fn gates_of(&self, slot: SourceSlot) -> &HashMap<Pattern, Gates> {
+    pub(super) fn gates_of(&self, slot: SourceSlot) -> &GatesByPattern {
         self.gates(self.scope_of(slot))
     }
 
@@ -320,7 +332,7 @@ impl State {
     /// The pattern groups of all subscriptions, including members of queue groups.
     pub(super) fn all_groups(&self) -> impl Iterator<Item = &Arc<PatternGroup>> {
         let workers = self.queue_groups.values().flat_map(QueueGroup::workers);
-        self.groups.values().chain(workers).chain(&self.leaving)
+        self.groups.iter().chain(workers).chain(&self.leaving)
     }
 
     /// Changes a queue group. It is created if necessary, and removed if it has no members left.
@@ -387,12 +399,12 @@ impl State {
 
 fn hold<'a>(
     interest: &mut Interest,
-    gates: &'a mut HashMap<Pattern, Gates>,
-    instance: Instance,
-    pattern: &Pattern,
+    gates: &'a mut GatesByPattern,
+    (instance, pattern): (Instance, &Pattern),
+    slots: usize,
 ) -> &'a mut Gates {
     let added = interest.hold(instance, pattern);
-    gates.entry(pattern.clone()).or_insert_with(|| Gates::new(added))
+    gates.entry(pattern.clone()).or_insert_with(|| Gates::new(added, slots))
 }
 
 /// Returns the queue group that a subscription with these patterns joins. It then has no other pattern.

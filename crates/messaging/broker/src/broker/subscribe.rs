@@ -9,9 +9,9 @@ use super::{Broker, Exchange, LastSeq};
 use crate::catch_up::Moment;
 use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::interest::{Interest, MAX_PATTERNS};
-use crate::pattern_group::PatternGroup;
+use crate::pattern_group::{PatternGroup, Patterns};
 use crate::queue_group::QueueGroup;
-use crate::ring::CursorId;
+use crate::ring::{CursorId, Ring};
 use crate::subscription::{Position, Progress, Since, Subscription};
 
 /// Beginning of the topics on which nodes exchange messages among themselves.
@@ -49,9 +49,10 @@ impl Broker {
         instance: Instance,
         patterns: impl IntoIterator<Item = Pattern>,
     ) -> Result<Subscription, SubscribeError> {
-        let mut patterns: Vec<Pattern> = patterns.into_iter().collect();
+        let mut patterns = Patterns::from_iter(patterns);
         patterns.sort_unstable();
         patterns.dedup();
+        patterns.shrink_to_fit();
         if patterns.is_empty() {
             return Err(SubscribeError::NoPattern);
         }
@@ -63,14 +64,13 @@ impl Broker {
             time: self.timestamp(),
         });
         let max_patterns = self.user().map_or(MAX_PATTERNS, |user| user.max_patterns);
-        let (group, cursor, since) = exchange.subscribe(patterns.into(), self.scope, began, max_patterns)?;
+        let (group, cursor, since) = exchange.subscribe(patterns, self.scope, began, max_patterns)?;
         exchange.interest.announce();
         if self.is_nodes_own {
             group.lock().ring.mark_as_nodes_own(cursor);
         }
         if let Some(client) = &self.client {
-            let ring = &mut group.lock().ring;
-            ring.set_client(cursor, client.clone(), (&exchange.memory, exchange.instance));
+            group.lock().ring.set_client(cursor, client.clone(), &exchange.memory);
         }
         Ok(Subscription::new(exchange, group, cursor, since))
     }
@@ -116,11 +116,11 @@ impl Broker {
 }
 
 impl Exchange {
-    /// Adds a cursor to the group with these patterns (sorted, without duplicates), which is created if necessary.
+    /// Adds a cursor to the group with these patterns, which is created if necessary.
     /// `began` is the present moment, if the group is to catch up.
     fn subscribe(
         &self,
-        patterns: Box<[Pattern]>,
+        patterns: Patterns,
         scope: SubscriptionScope,
         began: Option<Moment>,
         max_patterns: usize,
@@ -132,20 +132,18 @@ impl Exchange {
         if patterns.len() > 1 && patterns.iter().any(|pattern| pattern.queue().is_some()) {
             return Err(SubscribeError::QueueNotAlone);
         }
-        let key = (
-            patterns,
-            if state.is_in_zone() {
-                scope
-            } else {
-                SubscriptionScope::Mesh
-            },
-            began.is_some(),
-        );
+        let scope = if state.is_in_zone() {
+            scope
+        } else {
+            SubscriptionScope::Mesh
+        };
+        let ring = Ring::new(self.instance, &state.settings);
+        let wanted = PatternGroup::new(patterns, scope, began.is_some(), ring);
         state.subscribed += 1;
-        let known = state.groups.get(&key).cloned();
+        let known = state.groups.get(&wanted).cloned();
         let group = match known {
             Some(group) => group,
-            None => state.add_group(key, began, max_patterns)?,
+            None => state.add_group(wanted, began, max_patterns)?,
         };
         let mut inner = group.lock();
         let id = inner.ring.add_cursor();
@@ -158,8 +156,9 @@ impl Exchange {
             source: self.source.clone(),
             seq: state.backlog.head(),
         };
-        let last_seqs = std::iter::once(own).chain(state.last_seqs.iter().flatten().cloned());
-        let last_seqs = last_seqs.collect();
+        let mut last_seqs = Vec::with_capacity(1 + state.last_seqs.len());
+        last_seqs.extend(std::iter::once(own).chain(state.last_seqs.iter().flatten().cloned()));
+        let last_seqs = last_seqs.into();
         Ok((group, id, Since { last_seqs, catching_up }))
     }
 

@@ -1,27 +1,22 @@
-//! What a ring takes of the [budget for clients](ClientMemory), and how it gives some back.
+//! What a ring takes of the [budget for clients](crate::ClientMemory), and how it gives some back.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bellwether_message::{HeldOnce, Instance};
+use bellwether_message::HeldOnce;
 
 use super::cursor::Cursor;
 use super::{Item, Ring};
-use crate::client_memory::ClientMemory;
 use crate::memory_pool::Reservation;
 
 /// Places for items, and for pieces, that an empty ring may keep. These do not count.
 const SPARE_PLACES: usize = 16;
 
 /// The memory of a ring with clients.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Counted {
-    pub(super) memory: Arc<ClientMemory>,
-    instance: Instance,
-    /// The number of cursors of clients.
-    pub(super) clients: usize,
     /// The places of the ring itself.
-    places: Reservation,
+    places: Option<Reservation>,
     pieces: VecDeque<HeldPiece>,
     /// The position of the first item whose piece is not listed yet.
     until: u64,
@@ -37,47 +32,35 @@ struct HeldPiece {
     _counted: Arc<Reservation>,
 }
 
-impl Counted {
-    pub(super) fn new(memory: &Arc<ClientMemory>, instance: Instance) -> Self {
-        Self {
-            memory: memory.clone(),
-            instance,
-            clients: 0,
-            places: memory.unread[instance.index()].count(0),
-            pieces: VecDeque::new(),
-            until: 0,
-        }
-    }
-}
-
 impl Ring {
     /// Whether only clients read. The messages of a program that embeds the node cannot be taken away, so they do not count.
     pub(super) fn is_counted(&self) -> bool {
-        (self.counted.as_ref()).is_some_and(|counted| counted.clients == self.readers)
+        self.memory.is_some() && self.clients == self.readers
     }
 
     /// Counts the items that were added since the last call. `pieces` are those of all rings of the instance.
     pub(crate) fn count_added(&mut self, pieces: &mut HeldOnce<usize, Reservation>) {
         let (end, is_counted) = (self.end(), self.is_counted());
-        let Some(counted) = self.counted.as_mut().filter(|_| is_counted) else {
+        let (Some(memory), Some(held), true) = (&self.memory, self.held.if_present(), is_counted) else {
             return;
         };
+        let (counted, pool) = (&mut held.counted, &memory.unread[self.instance.index()]);
         // Only while there is room for the copies: a thousand rings with the same messages would all copy at once.
-        if self.footprint.is_excessive() && counted.places.pool().used() < counted.memory.allowance(counted.instance) {
-            let moved = self.footprint.shrink(self.items.iter_mut().map(Item::message));
+        if held.footprint.is_excessive() && pool.used() < memory.allowance(self.instance) {
+            let moved = held.footprint.shrink(held.items.iter_mut().map(Item::message));
             counted.until = counted.until.min(end - moved as u64);
             while counted.pieces.pop_back_if(|last| last.from >= counted.until).is_some() {}
         }
         let from = std::mem::replace(&mut counted.until, end).max(self.start);
-        for (from, item) in (from..).zip(self.items.range((from - self.start) as usize..)) {
+        for (from, item) in (from..).zip(held.items.range((from - self.start) as usize..)) {
             let Item::Message(message) = item else { continue };
             let piece = message.piece();
             if counted.pieces.back().is_none_or(|last| last.address != piece.begin) {
                 counted.pieces.push_back(HeldPiece {
                     from,
-                    came_at: counted.memory.now(),
+                    came_at: memory.now(),
                     address: piece.begin,
-                    _counted: pieces.hold(piece.begin, || counted.places.pool().count(piece.bytes)),
+                    _counted: pieces.hold(piece.begin, || pool.count(piece.bytes)),
                 });
             }
         }
@@ -86,29 +69,34 @@ impl Ring {
 
     /// Gives back the memory of the items that have left the ring.
     pub(super) fn count_dropped(&mut self) {
-        let Some(counted) = &mut self.counted else { return };
+        let (Some(memory), Some(held)) = (&self.memory, self.held.if_present()) else {
+            return;
+        };
+        let (counted, pool) = (&mut held.counted, &memory.unread[self.instance.index()]);
         while counted.pieces.get(1).is_some_and(|next| next.from <= self.start) {
             counted.pieces.pop_front();
         }
-        if self.items.is_empty() {
+        if held.items.is_empty() {
             counted.pieces.clear();
-            self.footprint = Default::default();
+            held.footprint = Default::default();
         }
-        let bytes = trim_places(&mut self.items) + trim_places(&mut counted.pieces);
-        counted.places.set(bytes);
+        let bytes = trim_places(&mut held.items) + trim_places(&mut counted.pieces);
+        if bytes > 0 || counted.places.is_some() {
+            counted.places.get_or_insert_with(|| pool.count(0)).set(bytes);
+        }
     }
 
     /// How long the client that has stalled longest has left its items unread, and the bytes of the ring.
     pub(crate) fn longest_stall(&self) -> Option<(u64, usize)> {
-        let now = (!self.items.is_empty()).then(|| self.now())?;
+        let now = (!self.held.items.is_empty()).then(|| self.now())?;
         let behind = (self.cursors.iter().flatten()).filter(|cursor| cursor.position < self.end());
         let longest = behind.filter_map(|cursor| self.stall_of(cursor, now)).max()?;
-        Some((longest, self.bytes))
+        Some((longest, self.held.bytes))
     }
 
     /// How long a client has left its next item unread although the node would have served it. `None` for other readers.
     fn stall_of(&self, cursor: &Cursor, now: u64) -> Option<u64> {
-        let pieces = &self.counted.as_ref().filter(|_| cursor.is_of_client())?.pieces;
+        let pieces = cursor.is_of_client().then_some(&self.held.counted.pieces)?;
         let of_next = pieces.partition_point(|piece| piece.from <= cursor.position);
         let came_at = of_next.checked_sub(1).map_or(0, |index| pieces[index].came_at);
         let until = cursor.task.as_ref().and_then(|task| task.last_chance()).unwrap_or(now);
@@ -122,7 +110,7 @@ impl Ring {
         let spared = self.cursors.iter().flatten().filter(is_spared);
         let keep_from = spared.map(|cursor| cursor.position).min().unwrap_or(u64::MAX);
         let mut lost = 0;
-        while self.start < keep_from && !self.items.is_empty() {
+        while self.start < keep_from && !self.held.items.is_empty() {
             lost += self.drop_oldest();
         }
         self.count_dropped();

@@ -21,27 +21,27 @@ impl Ring {
     pub(crate) fn free_capacity(&mut self, now: Duration) -> Option<usize> {
         let (rearmost, unread) = (self.rearmost.position, self.unread());
         if unread == 0 {
-            self.rearmost_since = None;
+            self.held.if_present()?.rearmost_since = None;
             return None;
         }
-        match self.rearmost_since {
+        match self.held.rearmost_since {
             Some((position, since)) if position == rearmost => {
                 if now.saturating_sub(since) >= STUCK_AFTER {
                     return None;
                 }
             }
-            _ => self.rearmost_since = Some((rearmost, now)),
+            _ => self.held.rearmost_since = Some((rearmost, now)),
         }
         let by_count = usable_capacity(self.max_messages).saturating_sub(unread);
         // The ring may also hold earlier items for lagging cursors, so estimate the unread bytes by the average size.
-        let each = (self.bytes / self.items.len().max(1)).max(1);
+        let each = (self.held.bytes / self.held.items.len().max(1)).max(1);
         let by_bytes = (usable_capacity(self.max_bytes) / each).saturating_sub(unread);
         Some(by_count.min(by_bytes))
     }
 
     /// Whether this many items and bytes can be added without a loss for a cursor that reads.
     pub(crate) fn has_room_for(&self, (items, bytes): (usize, usize)) -> bool {
-        self.unread() == 0 || (self.unread() + items <= self.max_messages && self.bytes + bytes <= self.max_bytes)
+        self.unread() == 0 || (self.unread() + items <= self.max_messages && self.held.bytes + bytes <= self.max_bytes)
     }
 
     /// Number of items that the rearmost cursor that reads has not read; 0 without such a cursor.
@@ -55,14 +55,15 @@ impl Ring {
     /// Whether a cursor that reads has unread items, and the ring is filled to more than a quarter.
     pub(crate) fn is_filling(&self) -> bool {
         self.unread() > 0
-            && (self.items.len() > self.max_messages / RESERVE_DIVISOR || self.bytes > self.max_bytes / RESERVE_DIVISOR)
+            && (self.held.items.len() > self.max_messages / RESERVE_DIVISOR
+                || self.held.bytes > self.max_bytes / RESERVE_DIVISOR)
     }
 
     /// Position of the rearmost cursor that reads, if it has left half of the buffer or more unread.
     pub(crate) fn crowded_at(&self) -> Option<u64> {
         let unread = self.unread();
-        let is_crowded =
-            unread >= self.max_messages.div_ceil(2) || (self.bytes >= self.max_bytes / 2 && self.lagging == 0);
+        let is_crowded = unread >= self.max_messages.div_ceil(2)
+            || (self.held.bytes >= self.max_bytes / 2 && self.held.lagging == 0);
         (unread > 0 && is_crowded).then_some(self.rearmost.position)
     }
 }

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::task::Waker;
 
+use bellwether_message::Envelope;
 use bellwether_message::views::ClientInfo;
-use bellwether_message::{Envelope, Instance};
 
-use super::budget::Counted;
 use super::{Item, Ring, insert};
 use crate::client_memory::ClientMemory;
 use crate::client_task::ClientTask;
@@ -20,7 +19,7 @@ pub(super) struct Cursor {
     /// Position of the next item to read, unless the cursor lags.
     pub(super) position: u64,
     /// Index of the [lag](super::lag::Lag) that has the items missed since the last read.
-    pub(super) lag: Option<usize>,
+    pub(super) lag: Option<u32>,
     /// The cursor reads no more. It was ended by [`Overflow::Disconnect`](crate::Overflow::Disconnect), or was
     /// [stopped](Ring::stop) and only keeps its group alive.
     pub(super) has_ended: bool,
@@ -75,12 +74,11 @@ impl Ring {
     }
 
     /// Records which client has the subscription of this new cursor, and the budget that its unread items count towards.
-    pub(crate) fn set_client(&mut self, id: CursorId, client: Arc<ClientInfo>, budget: (&Arc<ClientMemory>, Instance)) {
-        let (memory, instance) = budget;
+    pub(crate) fn set_client(&mut self, id: CursorId, client: Arc<ClientInfo>, memory: &Arc<ClientMemory>) {
         if let Some(cursor) = self.cursor_mut(id) {
             (cursor.client, cursor.unread_since) = (Some(client), memory.now());
-            let new = || Box::new(Counted::new(memory, instance));
-            self.counted.get_or_insert_with(new).clients += 1;
+            self.memory.get_or_insert_with(|| memory.clone());
+            self.clients += 1;
         }
     }
 
@@ -93,10 +91,8 @@ impl Ring {
     pub(crate) fn remove_cursor(&mut self, id: CursorId) -> bool {
         if let Some(cursor) = self.cursors.get_mut(id.0).and_then(Option::take) {
             self.readers -= 1;
-            if let Some(counted) = &mut self.counted {
-                counted.clients -= usize::from(cursor.client.is_some());
-            }
-            self.asleep -= usize::from(cursor.waker.is_some());
+            self.clients -= u32::from(cursor.client.is_some());
+            self.asleep -= u32::from(cursor.waker.is_some());
             match cursor.lag {
                 Some(lag) => drop(self.leave_lag(lag)),
                 None if cursor.has_ended => {}
@@ -138,13 +134,13 @@ impl Ring {
     /// Number of items that the cursor has not read.
     pub(crate) fn unread_count(&self, id: CursorId) -> usize {
         let cursor = self.cursor(id);
-        cursor.map_or(0, |cursor| self.items.len() - self.index_of(cursor.position))
+        cursor.map_or(0, |cursor| self.held.items.len() - self.index_of(cursor.position))
     }
 
     /// The message that the cursor takes with its next read.
     pub(crate) fn peek(&self, id: CursorId) -> Option<&Envelope> {
         let cursor = self.cursor(id).filter(|cursor| !cursor.has_ended)?;
-        match self.items.get(self.index_of(cursor.position))? {
+        match self.held.items.get(self.index_of(cursor.position))? {
             Item::Message(message) => Some(message),
             Item::Other(_) => None,
         }
@@ -153,7 +149,7 @@ impl Ring {
     /// Number and size in bytes of the items that the cursor has not read.
     pub(crate) fn unread_by(&self, id: CursorId) -> (usize, usize) {
         let Some(cursor) = self.cursor(id) else { return (0, 0) };
-        let unread = self.items.range(self.index_of(cursor.position)..);
+        let unread = self.held.items.range(self.index_of(cursor.position)..);
         (unread.len(), unread.map(Item::cost).sum())
     }
 

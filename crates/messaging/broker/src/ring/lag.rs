@@ -30,19 +30,19 @@ impl Ring {
             cursors,
             feeds: Vec::new(),
         };
-        let lag = insert(&mut self.lags, lag);
+        let lag = insert(&mut self.held.lags, lag) as u32;
         for cursor in self.cursors.iter_mut().flatten() {
             if cursor.keeps_up() && cursor.position <= self.start {
                 cursor.lag = Some(lag);
             }
         }
-        self.lagging += cursors;
+        self.held.lagging += cursors;
         self.find_rearmost(self.start);
     }
 
     /// Appends what a cursor with this lag has missed to `out`: a gap for each feed, and its end. The cursor no longer
     /// lags.
-    pub(super) fn report_missed(&mut self, lag: usize, cause: GapCause, out: &mut VecDeque<Delivery>) {
+    pub(super) fn report_missed(&mut self, lag: u32, cause: GapCause, out: &mut VecDeque<Delivery>) {
         for mut missed in self.leave_lag(lag) {
             missed.gap.count += u64::from(is_planted(Planted::GapCountOff));
             if missed.gap.count > 0 {
@@ -55,9 +55,9 @@ impl Ring {
     }
 
     /// Takes one cursor out of a lag, which is dropped with the last one.
-    pub(super) fn leave_lag(&mut self, index: usize) -> Vec<Missed> {
-        self.lagging -= 1;
-        let Some(slot) = self.lags.get_mut(index) else {
+    pub(super) fn leave_lag(&mut self, index: u32) -> Vec<Missed> {
+        self.held.lagging -= 1;
+        let Some(slot) = self.held.lags.get_mut(index as usize) else {
             return Vec::new();
         };
         match slot {

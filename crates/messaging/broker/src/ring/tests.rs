@@ -13,11 +13,14 @@ fn message(node: &str, seq: u64) -> Delivery {
 }
 
 fn ring(queue_messages: usize, queue_bytes: usize) -> Ring {
-    Ring::new(&InstanceSettings {
-        queue_messages,
-        queue_bytes,
-        ..InstanceSettings::default_for(INSTANCE)
-    })
+    Ring::new(
+        INSTANCE,
+        &InstanceSettings {
+            queue_messages,
+            queue_bytes,
+            ..InstanceSettings::default_for(INSTANCE)
+        },
+    )
 }
 
 fn read(ring: &mut Ring, id: CursorId) -> Vec<Delivery> {
@@ -57,7 +60,7 @@ fn a_slow_reader_gets_one_exact_gap_per_feed_and_a_fast_one_gets_everything() {
         ("b", 2, 16, 8, true)
     );
     assert_eq!(rest.iter().map(seq).collect::<Vec<_>>(), [9, 18, 10, 20]);
-    assert_eq!(ring.items.len(), 0, "items that all have read are dropped");
+    assert_eq!(ring.held.items.len(), 0, "items that all have read are dropped");
 }
 
 #[test]
@@ -69,7 +72,7 @@ fn bytes_bound_the_ring_but_one_item_always_stays() {
     let got = read(&mut ring, reader);
     assert!(matches!(&got[0], Delivery::Gap(gap) if gap.first == 1 && gap.last == 1 && gap.count == 1));
     assert_eq!(seq(&got[1]), 2);
-    assert_eq!(ring.bytes, 0);
+    assert_eq!(ring.held.bytes, 0);
 }
 
 #[test]
@@ -225,12 +228,14 @@ proptest! {
                 }
                 Step::Read(_) | Step::Leave(_) | Step::Stop(_) => {}
             }
-            let [ring, single] = &ring;
-            prop_assert!(ring.items.len() <= bound);
-            prop_assert!(ring.items.len() <= 1 || ring.bytes <= max_bytes);
-            prop_assert_eq!(ring.bytes, ring.items.iter().map(Item::cost).sum::<usize>());
-            prop_assert_eq!((ring.start, ring.end(), ring.bytes), (single.start, single.end(), single.bytes));
-            prop_assert!(!readers.is_empty() || ring.items.is_empty(), "no reader is left");
+            let [ring, single] = &mut ring;
+            // The other ring keeps its memory, and both must deliver the same.
+            single.free_if_empty();
+            prop_assert!(ring.held.items.len() <= bound);
+            prop_assert!(ring.held.items.len() <= 1 || ring.held.bytes <= max_bytes);
+            prop_assert_eq!(ring.held.bytes, ring.held.items.iter().map(Item::cost).sum::<usize>());
+            prop_assert_eq!((ring.start, ring.end(), ring.held.bytes), (single.start, single.end(), single.held.bytes));
+            prop_assert!(!readers.is_empty() || ring.held.items.is_empty(), "no reader is left");
         }
         for reader in &mut readers {
             check(&mut ring, reader);
@@ -239,7 +244,7 @@ proptest! {
                 prop_assert_eq!(seen, *seq);
             }
         }
-        prop_assert_eq!(ring[0].items.len(), 0);
+        prop_assert_eq!(ring[0].held.items.len(), 0);
     }
 }
 
@@ -250,12 +255,16 @@ fn a_batch_is_skipped_when_all_cursors_have_stopped() {
     ring.push_batch(&batch("a", 1..=3), 0..3, &mut Vec::new());
     ring.stop(stopped);
     let lost = ring.push_batch(&batch("a", 4..=13), 0..10, &mut Vec::new());
-    assert_eq!((lost, ring.items.len(), ring.bytes), (0, 0, 0), "no reader has lost it");
+    assert_eq!(
+        (lost, ring.held.items.len(), ring.held.bytes),
+        (0, 0, 0),
+        "no reader has lost it"
+    );
     assert_eq!(ring.end(), 13, "its positions are used up");
     let reader = ring.add_cursor();
     ring.push_batch(&batch("a", 14..=15), 1..2, &mut Vec::new());
     assert_eq!(read(&mut ring, reader).iter().map(seq).collect::<Vec<_>>(), [15]);
-    assert_eq!(ring.items.len(), 0, "items that all have read are dropped");
+    assert_eq!(ring.held.items.len(), 0, "items that all have read are dropped");
 }
 
 #[test]
@@ -274,11 +283,14 @@ fn a_part_of_a_batch_that_is_empty_wakes_no_reader() {
 
 #[test]
 fn with_the_disconnect_policy_a_slow_reader_gets_a_gap_and_ends() {
-    let mut ring = Ring::new(&InstanceSettings {
-        queue_messages: 2,
-        overflow: Overflow::Disconnect,
-        ..InstanceSettings::default_for(INSTANCE)
-    });
+    let mut ring = Ring::new(
+        INSTANCE,
+        &InstanceSettings {
+            queue_messages: 2,
+            overflow: Overflow::Disconnect,
+            ..InstanceSettings::default_for(INSTANCE)
+        },
+    );
     let (slow, fast) = (ring.add_cursor(), ring.add_cursor());
     for seq in 1..=3 {
         ring.push(message("a", seq), &mut Vec::new());
@@ -296,7 +308,7 @@ fn with_the_disconnect_policy_a_slow_reader_gets_a_gap_and_ends() {
     assert!(!ring.remove_cursor(slow));
     ring.push(message("a", 5), &mut Vec::new());
     assert_eq!(read(&mut ring, fast).iter().map(seq).collect::<Vec<_>>(), [5]);
-    assert_eq!(ring.items.len(), 0, "items that all have read are dropped");
+    assert_eq!(ring.held.items.len(), 0, "items that all have read are dropped");
 }
 
 #[test]
@@ -333,7 +345,7 @@ fn a_stopped_cursor_retains_nothing_and_delays_no_publisher() {
     ring.stop(stopped);
     ring.stop(stopped);
     assert_eq!(read(&mut ring, reader).len(), 1);
-    assert_eq!(ring.items.len(), 0);
+    assert_eq!(ring.held.items.len(), 0);
     for seq in 2..=9 {
         assert_eq!(
             ring.push(message("a", seq), &mut Vec::new()),
@@ -345,7 +357,7 @@ fn a_stopped_cursor_retains_nothing_and_delays_no_publisher() {
     assert_eq!((ring.free_capacity(Duration::ZERO), ring.crowded_at()), (None, None));
     assert!(!ring.remove_cursor(reader));
     ring.push(message("a", 10), &mut Vec::new());
-    assert_eq!((ring.items.len(), ring.bytes), (0, 0));
+    assert_eq!((ring.held.items.len(), ring.held.bytes), (0, 0));
     let reader = ring.add_cursor();
     ring.push(message("a", 11), &mut Vec::new());
     assert_eq!(read(&mut ring, reader).iter().map(seq).collect::<Vec<_>>(), [11]);

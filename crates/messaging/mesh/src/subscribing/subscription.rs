@@ -13,12 +13,12 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bellwether_broker::{Answering, Broker, Delivery, Gap, Live, Position, Progress, SubscribeError};
-use bellwether_message::{Envelope, Instance, Pattern, Source, SubscriptionScope};
+use bellwether_message::{Envelope, Instance, OnDemand, Pattern, SharedDefault, Source, SubscriptionScope};
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
@@ -83,11 +83,11 @@ pub fn subscribe<'a>(
             None => None,
         };
         if let Some(live) = live.take_if(|_| from == ReplayFrom::Live) {
-            return Ok(Subscription {
-                wanted,
-                selection,
-                ..Subscription::from(live)
-            });
+            let mut live = Subscription::from(live).selected_by(selection);
+            if wanted.is_some() {
+                live.extras.wanted = wanted;
+            }
+            return Ok(live);
         }
         let (mut locator, mut coverage) = located.unwrap_or_else(locate);
         locator.find_copies(&mut coverage).await;
@@ -108,13 +108,10 @@ pub fn subscribe<'a>(
         };
         let task = replay::run((locator, coverage), subscriber, (from, times), reported_ends, live);
         supervisor.spawn("replay", task);
-        Ok(Subscription {
-            delivered,
-            absent,
-            selection,
-            wanted,
-            ..Subscription::new((instance, scope), patterns.into(), State::Replaying(inbox))
-        })
+        let mut replaying = Subscription::replaying((instance, scope), patterns, inbox).selected_by(selection);
+        let extras = &mut *replaying.extras;
+        (extras.delivered, extras.absent, extras.wanted) = (delivered, absent, wanted);
+        Ok(replaying)
     })
 }
 
@@ -133,8 +130,15 @@ pub fn subscribe<'a>(
 pub struct Subscription {
     instance: Instance,
     scope: SubscriptionScope,
-    patterns: Arc<[Pattern]>,
     state: State,
+    extras: OnDemand<Extras>,
+}
+
+/// What only a subscription with a replay, a selection or an observer has.
+#[derive(Debug, Default)]
+struct Extras {
+    /// For the time of a replay, in which the broker's subscription is elsewhere.
+    patterns: Vec<Pattern>,
     delivered: Delivered,
     /// Nodes that are gone, and whose feeds are replayed from copies, each in the newest epoch of which there is one.
     absent: Vec<Source>,
@@ -144,6 +148,13 @@ pub struct Subscription {
     /// The [search](MessageSelection::search) of the selection.
     wanted: Option<Arc<Wanted>>,
     observer: Option<Arc<dyn DeliveryObserver>>,
+}
+
+impl SharedDefault for Extras {
+    fn shared() -> &'static Self {
+        static EMPTY: LazyLock<Extras> = LazyLock::new(Extras::default);
+        &EMPTY
+    }
 }
 
 /// Selects from the messages that match the patterns of a subscription.
@@ -179,24 +190,28 @@ enum State {
 impl From<bellwether_broker::Subscription> for Subscription {
     /// Continues a subscription that is live on this node, without a replay.
     fn from(subscription: bellwether_broker::Subscription) -> Self {
-        let (instance, patterns) = (subscription.instance(), subscription.patterns().into());
-        Self::new((instance, subscription.scope()), patterns, State::Live(subscription))
+        Self {
+            instance: subscription.instance(),
+            scope: subscription.scope(),
+            state: State::Live(subscription),
+            extras: OnDemand::default(),
+        }
     }
 }
 
 impl Subscription {
-    fn new((instance, scope): (Instance, SubscriptionScope), patterns: Arc<[Pattern]>, state: State) -> Self {
+    fn replaying(
+        (instance, scope): (Instance, SubscriptionScope),
+        patterns: Vec<Pattern>,
+        inbox: mpsc::Receiver<Item>,
+    ) -> Self {
+        let mut extras = OnDemand::<Extras>::default();
+        extras.patterns = patterns;
         Self {
             instance,
             scope,
-            patterns,
-            state,
-            delivered: Delivered::default(),
-            absent: Vec::new(),
-            next: None,
-            selection: None,
-            wanted: None,
-            observer: None,
+            state: State::Replaying(inbox),
+            extras,
         }
     }
 
@@ -204,7 +219,9 @@ impl Subscription {
     #[doc(hidden)]
     #[must_use]
     pub fn selected_by(mut self, selection: Option<Arc<dyn MessageSelection>>) -> Self {
-        self.selection = selection;
+        if selection.is_some() || self.extras.selection.is_some() {
+            self.extras.selection = selection;
+        }
         self
     }
 
@@ -212,7 +229,9 @@ impl Subscription {
     #[doc(hidden)]
     #[must_use]
     pub fn observed_by(mut self, observer: Option<Arc<dyn DeliveryObserver>>) -> Self {
-        self.observer = observer;
+        if observer.is_some() || self.extras.observer.is_some() {
+            self.extras.observer = observer;
+        }
         self
     }
 
@@ -269,7 +288,7 @@ impl Subscription {
     /// Number of deliveries that are ready; some of them may be left out by a [selection](MessageSelection). 0 during a
     /// replay.
     pub fn unread(&self) -> usize {
-        usize::from(self.next.is_some()) + self.live().map_or(0, bellwether_broker::Subscription::unread)
+        usize::from(self.extras.next.is_some()) + self.live().map_or(0, bellwether_broker::Subscription::unread)
     }
 
     /// Takes the subscription out of its queue group; does nothing if it has none. It still receives messages for which
@@ -286,7 +305,7 @@ impl Subscription {
     #[doc(hidden)]
     pub fn leave_queue_group_after(&self, messages: u64) {
         if let State::Live(subscription) = &self.state {
-            subscription.leave_queue_group_after(messages.saturating_sub(u64::from(self.next.is_some())));
+            subscription.leave_queue_group_after(messages.saturating_sub(u64::from(self.extras.next.is_some())));
         }
     }
 
@@ -311,13 +330,13 @@ impl Subscription {
 
     /// The subscribed patterns, sorted and without duplicates.
     pub fn patterns(&self) -> &[Pattern] {
-        &self.patterns
+        self.live().map_or(&self.extras.patterns, |live| live.patterns())
     }
 
     /// Nodes that are gone, and whose feeds are replayed from copies: each in its newest epoch.
     #[doc(hidden)]
     pub fn absent_writers(&self) -> &[Source] {
-        &self.absent
+        &self.extras.absent
     }
 
     /// For each known feed, the seq from which it is received. Empty during a replay. Feeds that are still to be replayed
@@ -337,7 +356,7 @@ impl Subscription {
 
     /// Whether all live deliveries from before a moment were returned.
     fn has_returned(&self, progress: &Progress) -> bool {
-        self.next.is_none() && self.live().is_some_and(|live| live.has_returned(progress))
+        self.extras.next.is_none() && self.live().is_some_and(|live| live.has_returned(progress))
     }
 
     fn live(&self) -> Option<&bellwether_broker::Subscription> {
@@ -372,19 +391,19 @@ impl Subscription {
 
     /// Whether a live subscription now delivers exactly the items of the broker, as most do.
     fn is_plain(&self) -> bool {
-        self.selection.is_none() && self.next.is_none() && self.delivered.is_empty()
+        self.extras.selection.is_none() && self.extras.next.is_none() && self.extras.delivered.is_empty()
     }
 
     /// The next delivery, without the messages that are not selected.
     fn poll_selected(&mut self, context: &mut Context<'_>) -> Poll<Option<Delivery>> {
         loop {
             let (delivery, is_replayed) = std::task::ready!(self.poll_delivery(context));
-            if let (Some(wanted), Some(delivery)) = (&self.wanted, &delivery)
+            if let (Some(wanted), Some(delivery)) = (&self.extras.wanted, &delivery)
                 && !wanted.keeps(delivery, is_replayed)
             {
                 continue;
             }
-            match (delivery, &self.selection) {
+            match (delivery, &self.extras.selection) {
                 // A replay has selected its messages itself.
                 (Some(Delivery::Message(envelope)), Some(selection))
                     if !is_replayed && !selection.selects(&envelope) => {}
@@ -398,17 +417,17 @@ impl Subscription {
     }
 
     fn observe(&self, delivery: &Delivery) {
-        if let Some(observer) = &self.observer
+        if let Some(observer) = &self.extras.observer
             && let Delivery::Message(envelope) = delivery
             && envelope.has_headers()
         {
-            observer.on_delivery(envelope, &self.patterns);
+            observer.on_delivery(envelope, self.patterns());
         }
     }
 
     /// The next delivery, and whether it was replayed.
     fn poll_delivery(&mut self, context: &mut Context<'_>) -> Poll<(Option<Delivery>, bool)> {
-        if let Some(delivery) = self.next.take() {
+        if let Some(delivery) = self.extras.if_present().and_then(|extras| extras.next.take()) {
             return Poll::Ready((Some(delivery), false));
         }
         loop {
@@ -427,7 +446,7 @@ impl Subscription {
                     Some(Item::Delivery(delivery)) => {
                         // An end that was reported here must not be reported again before the next epoch.
                         if let Delivery::EpochEnded(ended) = &delivery {
-                            self.delivered.forget(&ended.source);
+                            self.extras.delivered.forget(&ended.source);
                         }
                         return Poll::Ready((Some(delivery), true));
                     }
@@ -444,8 +463,9 @@ impl Subscription {
                 State::Ended => None,
             };
             match live {
-                Some(delivery) if !self.delivered.is_empty() => {
-                    if let Some(delivery) = self.delivered.new_part(delivery, &mut self.next) {
+                Some(delivery) if !self.extras.delivered.is_empty() => {
+                    let extras = &mut *self.extras;
+                    if let Some(delivery) = extras.delivered.new_part(delivery, &mut extras.next) {
                         return Poll::Ready((Some(delivery), false));
                     }
                 }
@@ -456,7 +476,7 @@ impl Subscription {
 
     /// Continues with the live messages. Returns the end of the replay if it is to be reported.
     fn go_live(&mut self, handover: Handover) -> Option<Live> {
-        self.delivered.go_live(&handover);
+        self.extras.delivered.go_live(&handover);
         let Handover {
             live,
             subscription,

@@ -225,7 +225,7 @@ impl CompleteSubscription {
         let Some((mesh, _)) = self.mesh.as_ref().filter(|_| !self.is_finishing) else {
             return false;
         };
-        let subscribed = (self.subscription.instance(), self.subscription.patterns.clone());
+        let subscribed = (self.subscription.instance(), self.subscription.patterns().into());
         let missed = Missed::new(mesh, subscribed, node, self.places.start_of(node), through);
         let is_due = self.places.may_ask(node, mesh.uptime()) && missed.can_ask();
         self.missed = (is_due || is_urgent && !self.places.is_awaited(node)).then_some(missed);

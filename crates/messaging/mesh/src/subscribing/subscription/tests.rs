@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::live_on_some::LeftOut;
 use super::replay::{Handover, Item};
-use super::{FeedPosition, ReplayFrom, State, Subscription, subscribe};
+use super::{FeedPosition, ReplayFrom, Subscription, subscribe};
 use crate::supervisor::Supervisor;
 use crate::testing::{broker, source};
 
@@ -40,14 +40,8 @@ async fn after_handover(
 ) -> Vec<String> {
     let (broker, patterns) = (broker(&source("a", epoch), None), [Pattern::new("t").unwrap()]);
     let (items, inbox) = mpsc::channel(2);
-    let mut subscription = Subscription {
-        delivered: delivered.into(),
-        ..Subscription::new(
-            (INSTANCE, SubscriptionScope::Mesh),
-            patterns.clone().into(),
-            State::Replaying(inbox),
-        )
-    };
+    let mut subscription = Subscription::replaying((INSTANCE, SubscriptionScope::Mesh), patterns.to_vec(), inbox);
+    subscription.extras.delivered = delivered.into();
     let live = broker.subscribe(INSTANCE, patterns).unwrap();
     let handover = Handover {
         ahead,
@@ -91,11 +85,7 @@ async fn messages_of_a_silent_node_are_left_out_until_the_earlier_ones_were_repl
         broker.publish(INSTANCE, &draft).unwrap();
     };
     let (items, inbox) = mpsc::channel(2);
-    let mut subscription = Subscription::new(
-        (INSTANCE, SubscriptionScope::Mesh),
-        patterns.clone().into(),
-        State::Replaying(inbox),
-    );
+    let mut subscription = Subscription::replaying((INSTANCE, SubscriptionScope::Mesh), patterns.to_vec(), inbox);
     let live = broker.subscribe(INSTANCE, patterns).unwrap();
     let left_out = vec![LeftOut::new(own.node.clone(), None)];
     items
