@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bellwether_text::shortened;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use crate::output::Inserted;
 use crate::place::Place;
@@ -53,7 +53,7 @@ pub struct ClientSocket<C> {
     is_blocked: bool,
     place: Arc<Place>,
     /// Wakes the task when the client has been [silent](Self::silence) for long.
-    silence_timer: Pin<Box<Sleep>>,
+    silence_timer: Option<Pin<Box<Sleep>>>,
     /// Set once the socket is closing: when it ends, whether or not the closing handshake is over.
     deadline: Option<Pin<Box<Sleep>>>,
     /// Whether the client has closed its side, or what it sends can no longer be read.
@@ -70,7 +70,7 @@ impl<C: Carrier> ClientSocket<C> {
             unread_bytes: 0,
             is_blocked: false,
             place: Place::current(),
-            silence_timer: Box::pin(sleep(Duration::ZERO)),
+            silence_timer: None,
             deadline: None,
             has_read_all: false,
             last_received: Instant::now(),
@@ -97,14 +97,17 @@ impl<C: Carrier> ClientSocket<C> {
     /// How long the client has sent nothing, not even an answer to a ping. The task is woken when that reaches one of the
     /// `limits`, which rise.
     pub fn silence(&mut self, limits: &[Duration], context: &mut Context<'_>) -> Duration {
-        while let Some(first) = limits.first()
-            && self.silence_timer.as_mut().poll(context).is_ready()
-        {
+        while let Some(first) = limits.first() {
+            let start = || Box::pin(sleep_until(self.place.tick_at(self.last_received + *first)));
+            let timer = self.silence_timer.get_or_insert_with(start);
+            if timer.as_mut().poll(context).is_pending() {
+                break;
+            }
             // If the client sends something meanwhile, its first limit comes no earlier than this.
             let now = Instant::now();
             let ends = limits.iter().map(|limit| self.last_received + *limit);
             let next = ends.filter(|end| *end > now).fold(now + *first, Instant::min);
-            self.silence_timer.as_mut().reset(self.place.tick_at(next));
+            timer.as_mut().reset(self.place.tick_at(next));
         }
         self.last_received.elapsed()
     }

@@ -2,10 +2,10 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
-use tokio::net::TcpStream;
 
 /// Connections that wait to be accepted, unless the system allows fewer. Further clients try again after a second.
 const BACKLOG: i32 = 16_384;
@@ -35,31 +35,32 @@ pub fn listen_with(address: SocketAddr, adjust: impl FnOnce(&Socket) -> io::Resu
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
+    prepare(&socket);
     adjust(&socket)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }
 
-/// Sets the options of an accepted connection.
+/// Sets options of a listener, which its connections inherit. That saves six system calls for each.
 ///
 /// `TCP_NODELAY`: answers and deliveries are small and must not wait for the acknowledgement of the previous one.
 /// `TCP_NOTSENT_LOWAT`: deliveries that a client does not read should wait in its subscriptions, not in the kernel.
 /// There, megabytes would pile up unseen, and a slow reader would look for seconds like one that has stopped. Keepalive
 /// and `TCP_USER_TIMEOUT`: a host that vanishes closes nothing. Without these options, its subscriptions would stay for
 /// a quarter of an hour, and subscriptions without messages forever.
-pub fn prepare(stream: &TcpStream) {
-    let socket = SockRef::from(stream);
+pub fn prepare(listener: &impl AsFd) {
+    let socket = SockRef::from(listener);
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
-    let prepared = stream
-        .set_nodelay(true)
+    let prepared = socket
+        .set_tcp_nodelay(true)
         .and_then(|()| socket.set_tcp_keepalive(&keepalive));
     #[cfg(any(target_os = "linux", target_os = "android"))]
     let prepared = prepared
         .and_then(|()| socket.set_tcp_notsent_lowat(UNSENT_BYTES))
         .and_then(|()| socket.set_tcp_user_timeout(Some(GONE_AFTER)));
     if let Err(err) = prepared {
-        tracing::debug!(%err, "cannot set the options of a client socket");
+        tracing::debug!(%err, "cannot set the options for the sockets of clients");
     }
 }
 
@@ -76,9 +77,8 @@ mod tests {
         let _clients = Vec::from_iter((0..300).map(connect));
         let listener = tokio::net::TcpListener::from_std(listener).unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        prepare(&stream);
         let socket = SockRef::from(&stream);
-        assert!(socket.keepalive().unwrap());
+        assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), KEEPALIVE);
         assert_eq!(socket.tcp_user_timeout().unwrap(), Some(GONE_AFTER));
         assert_eq!(socket.tcp_notsent_lowat().unwrap(), UNSENT_BYTES);

@@ -233,7 +233,6 @@ struct AcceptedConnection {
 
 impl AcceptedConnection {
     async fn serve(self, mut stream: TcpStream, stop: CancellationToken) {
-        sockets::prepare(&stream);
         let mut urls = self.server.urls.clone();
         // `INFO` has the current addresses.
         urls.mark_unchanged();

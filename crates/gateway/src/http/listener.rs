@@ -98,6 +98,8 @@ impl TeamListener {
     /// Registers the listener with the runtime.
     pub(crate) fn listen(self) -> io::Result<Listener> {
         self.listener.set_nonblocking(true)?;
+        // A program that embeds the gateway has bound it itself.
+        prepare(&self.listener);
         Ok(Listener::Team(TcpListener::from_std(self.listener)?, self.tls))
     }
 }
@@ -123,10 +125,7 @@ impl AcceptedConnection {
     /// Completes the TLS handshake if required, and returns the stream and how the client is connected.
     pub(crate) async fn open(self) -> io::Result<(ClientStream, Transport)> {
         match self {
-            Self::Tcp(stream, _, None) => {
-                prepare(&stream);
-                Ok((ClientStream::tcp(stream), Transport::Tcp))
-            }
+            Self::Tcp(stream, _, None) => Ok((ClientStream::tcp(stream), Transport::Tcp)),
             Self::Tcp(stream, _, Some(tls)) => Ok((secure(stream, tls, HANDSHAKE_TIMEOUT).await?, Transport::Tls)),
             Self::Team(stream, peer, tls) => {
                 let within = match peer.ip().to_canonical().is_loopback() {
@@ -156,6 +155,5 @@ impl AcceptedConnection {
 }
 
 async fn secure(stream: TcpStream, tls: TlsAcceptor, within: Duration) -> io::Result<ClientStream> {
-    prepare(&stream);
     tokio::time::timeout(within, ClientStream::tls(stream, tls)).await?
 }
