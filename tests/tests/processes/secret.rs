@@ -140,7 +140,10 @@ async fn the_runbook_locks_out_a_stolen_host_that_is_still_connected() {
     run(&lab, SSH, late).await.expect(0, &["the node is stopped"]);
     nodes.push(node(&lab, "web3", "bellwether").seed(nodes[0].mesh()).start().await);
     wait_until_linked(&nodes).await;
-    assert!(!is_linked(&stolen, "web3").await && !is_linked(&nodes[2], "web4").await);
+    // Its links with the killed process may not have timed out yet.
+    let restarted = nodes[0].member("web3").await.unwrap().epoch;
+    assert!(stolen.member("web3").await.is_none_or(|known| known.epoch < restarted));
+    assert!(!is_linked(&nodes[2], "web4").await);
 }
 
 #[tokio::test]
