@@ -102,7 +102,7 @@ impl PublishOptions {
     /// Parses the options.
     ///
     /// # Errors
-    /// [`Reason::BadQuery`]
+    /// [`Reason::BadQuery`](crate::Reason::BadQuery)
     pub fn assurance(&self) -> Result<Assurance, Refusal> {
         let wait = match &self.wait {
             Some(OptionText(text)) if text == "true" => Some(Duration::from_secs(MAX_WAIT_S)),
