@@ -4,7 +4,7 @@ defmodule Bellwether.MixProject do
   def project do
     [
       app: :bellwether,
-      version: "0.9.0",
+      version: "0.10.0",
       description: "Phoenix.PubSub and the helpers of ExESDB on a Bellwether mesh",
       elixir: "~> 1.18",
       elixirc_paths: if(Mix.env() == :test, do: ["lib", "test/support"], else: ["lib"])

@@ -35,7 +35,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bellwether
-          image: bellwether:0.9.0
+          image: bellwether:0.10.0
           args: [start, --config, /etc/bellwether/config/bellwether.toml, --data-dir, /var/lib/bellwether]
           env:
             - name: POD_IP
