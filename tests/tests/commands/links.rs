@@ -8,6 +8,9 @@ use super::pages::{pages, root};
 #[test]
 fn every_link_leads_to_a_file_and_a_heading_and_none_leaves_the_manual() {
     let manual = root().join("crates/manual").canonicalize().unwrap();
+    let changelog = root().join("crates/CHANGELOG.md").canonicalize().unwrap();
+    // Archives and packages have only the manual, with the changelog beside it.
+    let is_shipped = |file: &Path| file.starts_with(&manual) || file == changelog;
     let of_developers = [
         "tests/README.md",
         "tests/benchmarks/README.md",
@@ -36,8 +39,7 @@ fn every_link_leads_to_a_file_and_a_heading_and_none_leaves_the_manual() {
             };
             let why = match target.canonicalize() {
                 Err(_) => "there is no such file",
-                // Archives and packages have only the manual.
-                Ok(target) if page.starts_with(&manual) && !target.starts_with(&manual) => "it leaves the manual",
+                Ok(target) if is_shipped(&page) && !is_shipped(&target) => "it leaves the manual",
                 Ok(target) if !anchor.is_empty() && !has_heading(&target, anchor) => "there is no such heading",
                 Ok(_) => continue,
             };
