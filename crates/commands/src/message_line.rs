@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bellwether::catalogue::log_record::{LogRecord, decoded};
+use bellwether::catalogue::log_record::LogRecord;
 use bellwether::catalogue::severity::severity_of;
 use bellwether::subscriptions::Candidate;
 use bellwether_message::{Instance, Severity, Timestamp};
@@ -144,7 +144,7 @@ impl Message<'_> {
         let is_binary = bytes
             .iter()
             .any(|byte| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte));
-        (!is_binary).then(|| Cow::Owned(decoded(&bytes).into_owned()))
+        (!is_binary).then(|| Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     /// What the message says, if it is on `logging`.

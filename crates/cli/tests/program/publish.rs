@@ -100,7 +100,7 @@ fn text_in_another_encoding_is_reported_once_with_its_line() {
     check(&run, 0, r#"{"published":3,"failed":0}"#);
     let warnings: Vec<&str> = run.stderr.lines().collect();
     assert!(
-        matches!(&warnings[..], [one] if one.starts_with("line 2 is text in another encoding than UTF-8")),
+        matches!(&warnings[..], [one] if one.starts_with("line 2 is not UTF-8")),
         "{run:?}"
     );
 }

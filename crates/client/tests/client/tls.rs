@@ -50,8 +50,8 @@ async fn a_node_is_trusted_by_its_authority_and_name() {
         std::fs::write(&path, text).unwrap();
         path
     };
-    // Saved by an editor that writes a byte order mark, and joined without a line end.
-    let joined = format!("\u{FEFF}{}{}", other.0.pem().trim_end(), ours.0.pem());
+    // Saved by an editor that writes a byte order mark.
+    let joined = format!("\u{FEFF}{}{}", other.0.pem(), ours.0.pem());
     let (good, bad) = (file("good.pem", joined), file("bad.pem", other.0.pem()));
     let empty = file("empty.pem", "nothing".to_owned());
 

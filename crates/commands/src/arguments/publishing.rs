@@ -7,7 +7,7 @@ use std::time::Duration;
 use bellwether_client::{Assurance, Confirm, NEWEST_VERSION, Published};
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Headers, MAX_CONTENT_TYPE_BYTES, Topic};
 use bellwether_problems::words::shortened;
-use bellwether_text::other_encoding;
+use bellwether_text::is_text;
 use bytes::Bytes;
 use clap::Args;
 
@@ -51,9 +51,9 @@ impl DraftOptions {
         input::typed_payload(payload, self.content_type.clone())
     }
 
-    /// Whether a payload is text that is published as bytes, because it is not in UTF-8.
-    pub(crate) fn has_other_encoding(&self, payload: &[u8]) -> bool {
-        self.content_type.is_none() && other_encoding(payload).is_some()
+    /// Whether a payload is not text, and no `--content-type` says that this is intended.
+    pub(crate) fn needs_content_type(&self, payload: &[u8]) -> bool {
+        self.content_type.is_none() && !is_text(payload)
     }
 
     /// The content type of a payload; detected if `--content-type` is not given.

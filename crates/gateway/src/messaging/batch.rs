@@ -196,13 +196,14 @@ impl Batch {
         let mut reference = None;
         out.turn.count(match &line {
             Line::Whole(text) => text.len(),
-            Line::TooLong { .. } => 0,
+            Line::TooLong { .. } | Line::Malformed => 0,
         });
         let publication = match line {
             Line::TooLong { limit } => {
                 let words = format!("the line has more than {limit} bytes, which is this node's maximum");
                 Err(Refusal::new(Reason::TooLarge, words))
             }
+            Line::Malformed => Err(Refusal::new(Reason::BadJson, Line::MALFORMED)),
             Line::Whole(text) => MessageLine::parse(&text).and_then(|mut line| {
                 reference = line.reference.take();
                 // An oversized `ref` is not repeated.

@@ -143,6 +143,7 @@ impl<'a> Records<'a> {
             }
             let records = std::iter::from_fn(|| lines.next_line()).filter_map(|(number, line)| match line {
                 Line::Whole(text) => (!text.trim_ascii().is_empty()).then_some((number, Ok(text))),
+                Line::Malformed => Some((number, Err(Refusal::new(Reason::BadJson, Line::MALFORMED)))),
                 Line::TooLong { limit } => {
                     let words = format!("the line has more than {limit} bytes (`max_payload_bytes`)");
                     Some((number, Err(Refusal::new(Reason::TooLarge, words))))

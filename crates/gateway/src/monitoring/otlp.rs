@@ -3,7 +3,7 @@
 
 mod encoding;
 mod entry;
-mod latin_1;
+mod utf_8;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
@@ -60,7 +60,7 @@ async fn publish(
     client.may_publish_some(Some(Instance::Logging))?;
     let received = read_list(body).await?;
     let body = match encoding {
-        Encoding::Json => latin_1::mended_json(&received),
+        Encoding::Json => utf_8::mended_json(&received),
         Encoding::Protobuf => received.clone(),
     };
     let parts = with_tree(body.clone(), move |body| encoding.parts(body)).await?;

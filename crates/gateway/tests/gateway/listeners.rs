@@ -220,9 +220,8 @@ fn invalid_certificate_files_are_reported() {
     assert!(shown.contains("a.key") && !key.lines().any(|line| shown.contains(line)));
 }
 
-/// Editors save them without a last line end, and `cat` then joins two lines.
 #[test]
-fn certificates_may_be_in_any_order_and_need_no_line_ends_between_them() {
+fn certificates_may_be_in_any_order_but_need_line_ends_between_them() {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -245,9 +244,12 @@ fn certificates_may_be_in_any_order_and_need_no_line_ends_between_them() {
     assert_ne!(usual, read(own.clone()));
     for text in [
         format!("\u{FEFF}{own}{authority}").replace('\n', "\r\n"),
-        format!("{}{authority}", own.trim_end()),
         format!("{authority}{own}"),
     ] {
         assert_eq!(usual, read(text));
     }
+    // Editors save a file without a last line end, and `cat` then joins two lines.
+    std::fs::write(&chain, format!("{}{authority}", own.trim_end())).unwrap();
+    let refusal = bellwether_text::with_causes(CertifiedKey::read(&chain, &private).unwrap_err());
+    assert!(refusal.contains("put each mark at the start of a line"), "{refusal}");
 }

@@ -99,7 +99,7 @@ async fn protobuf_is_answered_in_protobuf_and_each_service_needs_its_right() {
 }
 
 #[tokio::test]
-async fn a_line_of_a_collector_keeps_its_level_and_its_bytes_of_latin_1() {
+async fn a_line_of_a_collector_keeps_its_level_and_shows_where_it_is_not_utf_8() {
     let (server, mut lines) = TestServer::subscribed("pattern=logging/*&severity=error").await;
     let text = json!({"stringValue": "ERROR M~ller"});
     let nested = json!({"kvlistValue": {"values": [{"key": "~", "value": {"arrayValue": {"values": [text]}}}]}});
@@ -124,7 +124,8 @@ async fn a_line_of_a_collector_keeps_its_level_and_its_bytes_of_latin_1() {
         );
         let entry = lines.next_json().await;
         assert_eq!(entry["topic"], "logs:shop:info");
-        entry["payload"].assert_has(json!({"level": "info", "message": "ERROR Müller"}));
-        entry["payload"]["metadata"].assert_has(json!({"level_absent": true, "a": {"ü": ["ERROR Müller"]}}));
+        entry["payload"].assert_has(json!({"level": "info", "message": "ERROR M\u{FFFD}ller"}));
+        entry["payload"]["metadata"]
+            .assert_has(json!({"level_absent": true, "a": {"\u{FFFD}": ["ERROR M\u{FFFD}ller"]}}));
     }
 }

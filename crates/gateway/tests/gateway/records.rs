@@ -99,6 +99,9 @@ async fn a_batch_is_a_success_only_if_something_is_published_and_a_repetition_is
         .post(&format!("{path}?split=list"), "application/json", utf16)
         .await;
     of_windows.json().assert_has(json!({"published": 2}));
+    let cut_off = client.post(path, NDJSON, b"\xFF\xFE1\0\n\x002".to_vec()).await.json();
+    cut_off.assert_has(json!({"published": 1, "failed": 1}));
+    cut_off["errors"][0].assert_has(json!({"record": 2, "reason": "bad_json"}));
     let no_list = client
         .post(&format!("{path}?split=list"), "application/json", "{}")
         .await;

@@ -320,19 +320,6 @@ impl<T> Best<T> {
     }
 }
 
-/// Bytes as text. Syslog passes on whatever programs write, so a byte that is no UTF-8 is read as Latin-1.
-pub fn decoded(bytes: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = str::from_utf8(bytes) {
-        return Cow::Borrowed(text);
-    }
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        text += chunk.valid();
-        text.extend(chunk.invalid().iter().copied().map(char::from));
-    }
-    Cow::Owned(text)
-}
-
 /// The two names in a topic `logs:{service}:{level}`.
 pub(crate) fn service_and_level(topic: &str) -> Option<(&str, &str)> {
     let names = topic.strip_prefix(LOGS)?.strip_prefix(':')?;
@@ -341,7 +328,8 @@ pub(crate) fn service_and_level(topic: &str) -> Option<(&str, &str)> {
 
 /// The text of a payload, or its content if it is a JSON string.
 fn unquoted(payload: &[u8]) -> Cow<'_, str> {
-    let text = decoded(payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload));
+    // Syslog passes on whatever programs write. A byte that is not UTF-8 must not hide the rest of its record.
+    let text = String::from_utf8_lossy(payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload));
     match text.starts_with('"').then(|| serde_json::from_str::<String>(&text)) {
         Some(Ok(content)) => Cow::Owned(content),
         _ => text,

@@ -13,7 +13,7 @@ const INITIAL_BYTES: usize = 64 << 10;
 /// Reads and decodes a text file, whose path may begin with `~`.
 ///
 /// # Errors
-/// If the file cannot be read, has more than `limit` bytes, or has a line in another encoding than UTF-8 and UTF-16.
+/// If the file cannot be read, has more than `limit` bytes, or is no text, see [`decode`].
 pub fn read_text(path: &Path, limit: usize) -> io::Result<String> {
     let bytes = read(path, limit)?;
     let text = decode(&bytes).map_err(|err| io::Error::new(ErrorKind::InvalidData, err))?;

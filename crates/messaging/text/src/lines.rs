@@ -13,7 +13,7 @@ const KEPT_BYTES: usize = 64 * 1024;
 
 /// Splits a text that arrives in pieces into lines, which end with `\n` or `\r\n`. What follows the last of these is a
 /// line too. Buffers at most one incomplete line and the last piece. A byte order mark before the first line is
-/// removed, and UTF-16 is decoded.
+/// removed, and UTF-16 that has one is decoded. Other bytes stay as they are.
 ///
 /// A lone `\r` ends lines only if the text has no `\n` in its first 64 KiB, or in the length of a line if that is less.
 #[derive(Debug)]
@@ -44,13 +44,21 @@ pub enum Line {
         /// Maximum number of bytes.
         limit: usize,
     },
+    /// A line of UTF-16 with an incomplete character; its content is skipped.
+    Malformed,
+}
+
+impl Line {
+    /// Cause and remedy of [`Line::Malformed`].
+    pub const MALFORMED: &str =
+        "the line is not valid UTF-16, which the byte order mark announces; save the text as UTF-8";
 }
 
 impl Lines {
     /// For lines of up to `limit` bytes, without their ending.
     pub fn new(limit: usize) -> Self {
         Self {
-            decoder: Decoder::default(),
+            decoder: Decoder::new(),
             buffer: BytesMut::new(),
             searched: 0,
             limit,
@@ -65,15 +73,18 @@ impl Lines {
     /// Appends the next piece of the stream.
     pub fn push(&mut self, bytes: &[u8]) {
         let from = self.buffer.len();
-        self.buffer.extend_from_slice(&self.decoder.push(bytes));
+        self.buffer.extend_from_slice(&self.decoder.push(bytes, false));
         self.replace_returns(from);
     }
 
     /// Marks the end of the stream: what is left is the last line.
     pub fn end(&mut self) {
+        // A decoder that has been told of the end must not be called again.
+        if std::mem::replace(&mut self.has_ended, true) {
+            return;
+        }
         let from = self.buffer.len();
-        self.buffer.extend_from_slice(&self.decoder.finish());
-        self.has_ended = true;
+        self.buffer.extend_from_slice(&self.decoder.push(&[], true));
         self.replace_returns(from);
     }
 
@@ -167,6 +178,7 @@ impl Lines {
         }
         match line.len() > self.limit {
             true => (number, Line::TooLong { limit: self.limit }),
+            false if self.decoder.was_malformed(&line) => (number, Line::Malformed),
             false => (number, Line::Whole(line)),
         }
     }
@@ -186,6 +198,7 @@ mod tests {
                 found.push(match line {
                     Line::Whole(text) => (number, Some(String::from_utf8(text.to_vec()).unwrap())),
                     Line::TooLong { .. } => (number, None),
+                    Line::Malformed => (number, Some("malformed".to_owned())),
                 });
             }
         };
@@ -234,6 +247,24 @@ mod tests {
                 [(1, Some("a".to_owned())), (2, Some("b".to_owned()))]
             );
         }
+    }
+
+    #[test]
+    fn only_the_malformed_lines_of_utf_16_are_skipped() {
+        // Line 2 has half of a pair of surrogates, line 3 a U+FFFD of its own, and line 4 is cut off.
+        let saved = b"\xFF\xFEa\0\n\0\x3D\xD8\n\0\xFD\xFF\n\0b";
+        for size in 1..=saved.len() {
+            let lines = lines_of(&Vec::from_iter(saved.chunks(size)), 20);
+            let texts = Vec::from_iter(lines.into_iter().map(|(_, line)| line.unwrap()));
+            assert_eq!(texts, ["a", "malformed", "\u{FFFD}", "malformed"], "{size}");
+        }
+    }
+
+    #[test]
+    fn a_short_first_line_does_not_wait_for_more_input() {
+        let mut lines = Lines::new(10);
+        lines.push(b"a\n");
+        assert_eq!(lines.next_line(), Some((1, Line::Whole("a".into()))));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! peers. So white space around a secret is not part of it, and forms that other programs read differently are refused
 //! by name. An ordinary secret is taken byte for byte, also if it is not text.
 
-use crate::encoding::other_encoding;
+use crate::encoding::{EncodingError, is_control};
 use crate::value::trim;
 
 /// Length from which a word before a `#` is taken for a secret with a remark behind it.
@@ -28,13 +28,15 @@ pub fn in_line(line: &[u8]) -> Result<Option<&[u8]>, SecretError> {
 /// If it has a form that is not clearly a secret alone.
 pub fn check(secret: &[u8]) -> Result<&[u8], SecretError> {
     let secret = trimmed(secret);
-    if other_encoding(secret).is_some() {
-        return Err(SecretError::Encoding);
-    }
     let Ok(text) = std::str::from_utf8(secret) else {
-        return Ok(secret);
+        return match is_binary(secret) {
+            true => Ok(secret),
+            false => Err(SecretError::Encoding),
+        };
     };
-    if text.chars().any(|c| c.is_control() && c != '\t') {
+    if text.contains('\0') {
+        Err(SecretError::Nul)
+    } else if text.chars().any(|c| c.is_control() && c != '\t') {
         Err(SecretError::Control)
     } else if text.starts_with("-----BEGIN ") {
         Err(SecretError::Pem)
@@ -47,6 +49,14 @@ pub fn check(secret: &[u8]) -> Result<&[u8], SecretError> {
     } else {
         Ok(secret)
     }
+}
+
+/// Tells random bytes from a phrase that is not UTF-8. The key of such a phrase would differ from that of the same
+/// phrase on a node where it was saved as UTF-8.
+fn is_binary(secret: &[u8]) -> bool {
+    let ascii_bytes = secret.iter().filter(|byte| byte.is_ascii()).count();
+    let is_mostly_ascii = 4 * ascii_bytes >= 3 * secret.len();
+    !is_mostly_ascii || secret.iter().any(|byte| is_control(char::from(*byte)))
 }
 
 fn trimmed(secret: &[u8]) -> &[u8] {
@@ -115,6 +125,18 @@ pub enum SecretError {
     /// The secret is text in another encoding.
     #[error("the secret is in another encoding than UTF-8, so that its key depends on the editor; save it as UTF-8")]
     Encoding,
+    /// The text has NUL.
+    #[error("the text has a NUL byte, like UTF-16 without a byte order mark; save it as UTF-8")]
+    Nul,
+}
+
+impl From<EncodingError> for SecretError {
+    fn from(err: EncodingError) -> Self {
+        match err {
+            EncodingError::NotUtf8(_) | EncodingError::NotUtf16(_) => Self::Encoding,
+            EncodingError::Nul(_) => Self::Nul,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -166,6 +188,7 @@ mod tests {
             ("$env:SECRET_KEY_BASE = \"SECRET\"", SecretError::Assignment),
             ("SECRET  # of the web shop", SecretError::Remark),
             ("\u{1b}[32m# of the web shop\u{1b}[0m", SecretError::Control),
+            ("SECRET\0", SecretError::Nul),
             ("-----BEGIN ENCRYPTED PRIVATE KEY-----", SecretError::Pem),
         ] {
             let line = line.replace("SECRET_KEY_BASE", "NAME_KEY").replace("SECRET", SECRET);

@@ -54,8 +54,8 @@ impl Secrets {
     }
 
     /// Reads a secret file of at most 64 KiB: one secret per line, the signing one first. White space around a secret,
-    /// empty lines and lines that begin with `#` are ignored. A byte order mark is not part of a secret, and UTF-16 is
-    /// decoded, so that the keys do not depend on the editor.
+    /// empty lines and lines that begin with `#` are ignored. A byte order mark is not part of a secret, and UTF-16 that
+    /// has one is decoded, so that the keys do not depend on the editor. A secret that is not text is taken byte for byte.
     ///
     /// # Errors
     /// If the file cannot be read or contains no secret or an invalid one, or if others have any permission for it or its
@@ -183,8 +183,8 @@ pub(super) fn read_lines_by(
         line,
     };
     let text = to_utf8(&text).map_err(|err| ConfigError::SecretForm {
-        origin: origin(err.line),
-        problem: SecretError::Encoding,
+        origin: origin(err.line()),
+        problem: err.into(),
     })?;
     let text = Zeroizing::new(text.into_owned());
     let mut secrets = Vec::new();

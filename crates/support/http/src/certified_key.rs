@@ -10,6 +10,10 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, sign};
 
+/// The parser stumbles over the headers of an encrypted key in OpenSSL's traditional format.
+pub(crate) const BESIDE_ENCRYPTED_KEY: &str =
+    "the file also has a private key with a passphrase; give a file with only the certificates";
+
 /// A certificate chain and its private key.
 #[derive(PartialEq, Eq)]
 pub struct CertifiedKey {
@@ -35,16 +39,20 @@ impl CertifiedKey {
     /// [`TlsError`]
     pub fn read(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let read = |file: &Path| Pem::read(file).map_err(|source| TlsError::Unreadable(file.to_owned(), source));
-        let chain = CertificateDer::pem_slice_iter(read(certificate)?.text.as_bytes()).collect::<Result<Vec<_>, _>>();
+        let pem = read(certificate)?;
+        let chain = CertificateDer::pem_slice_iter(pem.text.as_bytes()).collect::<Result<Vec<_>, _>>();
         // The parser's message may contain part of the key.
-        let chain = chain.map_err(|_| TlsError::NotPem(certificate.to_owned()))?;
+        let chain = chain.map_err(|_| match pem.has_encrypted_key() {
+            true => TlsError::Unreadable(certificate.to_owned(), io::Error::other(BESIDE_ENCRYPTED_KEY)),
+            false => TlsError::NotPem(certificate.to_owned()),
+        })?;
         if chain.is_empty() {
             return Err(TlsError::Missing(certificate.to_owned(), "certificate"));
         }
         let pem = read(key)?;
         let file = || key.to_owned();
         let key = PrivateKeyDer::from_pem_slice(pem.text.as_bytes()).map_err(|err| match err {
-            pem::Error::NoItemsFound if pem.has_encrypted_key => TlsError::Encrypted(file()),
+            _ if pem.has_encrypted_key() => TlsError::Encrypted(file()),
             pem::Error::NoItemsFound => TlsError::Missing(file(), "private key"),
             _ => TlsError::NotPem(file()),
         })?;

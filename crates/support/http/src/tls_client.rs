@@ -16,6 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::certified_key::BESIDE_ENCRYPTED_KEY;
+
 /// The authorities that a client trusts: the authorities in a PEM file, or by default the system's.
 #[derive(Debug, Default)]
 pub struct TlsClient {
@@ -23,7 +25,7 @@ pub struct TlsClient {
     trusts_all: bool,
     never_resumes: bool,
     /// The configuration, once it was needed, and the text of the CA file from which it was made.
-    last: Mutex<Option<(String, Arc<ClientConfig>)>>,
+    last: Mutex<Option<(Pem, Arc<ClientConfig>)>>,
 }
 
 impl TlsClient {
@@ -80,18 +82,18 @@ impl TlsClient {
             Some(path) => Pem::read(path).map_err(|err| unusable(path, &err)),
             None => Ok(Pem::default()),
         };
-        let made = read.and_then(|Pem { text, .. }| {
+        let made = read.and_then(|pem| {
             let config = match &*last {
-                Some((made_from, config)) if text == *made_from => config.clone(),
+                Some((made_from, config)) if pem == *made_from => config.clone(),
                 _ => {
-                    let mut config = self.make_config(&text)?;
+                    let mut config = self.make_config(&pem)?;
                     if self.never_resumes {
                         Arc::make_mut(&mut config).resumption = Resumption::disabled();
                     }
                     config
                 }
             };
-            Ok((text, config))
+            Ok((pem, config))
         });
         match made {
             Ok(made) => Ok(last.insert(made).1.clone()),
@@ -99,7 +101,7 @@ impl TlsClient {
         }
     }
 
-    fn make_config(&self, pem: &str) -> io::Result<Arc<ClientConfig>> {
+    fn make_config(&self, pem: &Pem) -> io::Result<Arc<ClientConfig>> {
         if self.trusts_all {
             return crate::dangerous_unverified_config();
         }
@@ -129,10 +131,13 @@ where
     TlsConnector::from(config).connect(name, stream).await
 }
 
-fn roots_from_file(path: &Path, pem: &str) -> io::Result<RootCertStore> {
+fn roots_from_file(path: &Path, pem: &Pem) -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|err| unusable(path, &err))?;
+    for certificate in CertificateDer::pem_slice_iter(pem.text.as_bytes()) {
+        let certificate = certificate.map_err(|err| match pem.has_encrypted_key() {
+            true => unusable(path, &BESIDE_ENCRYPTED_KEY),
+            false => unusable(path, &err),
+        })?;
         roots.add(certificate).map_err(|err| unusable(path, &err))?;
     }
     if roots.is_empty() {

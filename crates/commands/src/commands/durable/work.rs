@@ -170,6 +170,7 @@ fn parse_answer(line: &Line) -> Result<Option<JobAnswer>, String> {
     let text = match line {
         Line::Whole(text) => String::from_utf8_lossy(text),
         Line::TooLong { .. } => "…".into(),
+        Line::Malformed => return Err(Line::MALFORMED.to_owned()),
     };
     let (word, rest) = text.trim().split_once(' ').unwrap_or((text.trim(), ""));
     match (word, rest.trim()) {

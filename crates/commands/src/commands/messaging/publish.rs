@@ -23,7 +23,7 @@ use clap::Args;
 pub(crate) use self::lasting::NOT_SHIPPING;
 use self::lasting::{Outcomes, Patience, Sender, report_absences};
 use self::pace::Pace;
-use self::tally::{LineError, PUBLISHED_AS_BYTES, Tally};
+use self::tally::{LineError, NOT_TEXT, Tally};
 use crate::arguments::error;
 use crate::arguments::publishing::unreached_warning;
 use crate::arguments::publishing::{AssuranceOptions, DraftOptions};
@@ -244,21 +244,22 @@ impl Publish {
         match line {
             Line::Whole(payload) => {
                 pending.bytes += payload.len();
-                if pending.other_encoding.is_none() && self.draft.has_other_encoding(&payload) {
-                    pending.other_encoding = Some(pending.drafts.len() as u64);
+                if pending.first_not_text.is_none() && self.draft.needs_content_type(&payload) {
+                    pending.first_not_text = Some(pending.drafts.len() as u64);
                 }
                 let content_type = self.draft.content_type_of(&payload);
                 let draft = template.clone().payload(content_type, payload);
                 pending.drafts.push((self.instance(), draft));
             }
-            Line::TooLong { .. } => pending.has_long_line = true,
+            Line::TooLong { .. } => pending.refused = Some(LineError::TooLong),
+            Line::Malformed => pending.refused = Some(LineError::Malformed),
         }
     }
 
     fn with_payload(&self, template: &Draft, payload: Bytes) -> Draft {
         let (content_type, payload) = self.draft.typed_payload(payload);
-        if self.draft.has_other_encoding(&payload) {
-            print_stderr(format_args!("the payload is {PUBLISHED_AS_BYTES}"));
+        if self.draft.needs_content_type(&payload) {
+            print_stderr(format_args!("the payload is {NOT_TEXT}"));
         }
         template.clone().payload(content_type, payload)
     }
@@ -279,24 +280,24 @@ struct PendingBatch {
     drafts: Vec<(Instance, Draft)>,
     /// Total size of the payloads.
     bytes: usize,
-    /// Whether the line after them is too long for any node.
-    has_long_line: bool,
-    /// Index of the first line with text in another encoding than UTF-8.
-    other_encoding: Option<u64>,
+    /// Why the line after them cannot be sent.
+    refused: Option<LineError>,
+    /// Index of the first line that is not text.
+    first_not_text: Option<u64>,
 }
 
 impl PendingBatch {
     fn has_capacity(&self) -> bool {
-        self.drafts.len() < BATCH_LINES && self.bytes < BATCH_BYTES && !self.has_long_line
+        self.drafts.len() < BATCH_LINES && self.bytes < BATCH_BYTES && self.refused.is_none()
     }
 
     fn count(&self) -> u64 {
-        self.drafts.len() as u64 + u64::from(self.has_long_line)
+        self.drafts.len() as u64 + u64::from(self.refused.is_some())
     }
 
     /// Counts the outcomes. Returns an error if further lines would fail too. `waits`: the command waits for a lost node.
     fn count_outcomes(self, (outcomes, failure): Outcomes, waits: bool, tally: &mut Tally) -> Result<(), Failure> {
-        if let Some(index) = self.other_encoding {
+        if let Some(index) = self.first_not_text {
             tally.warn_of_encoding(index);
         }
         let unanswered = (self.drafts.len() - outcomes.len()) as u64;
@@ -319,8 +320,8 @@ impl PendingBatch {
                 fatal = failure.map(Failure::from).or(fatal);
             }
         }
-        if self.has_long_line {
-            let counted = tally.record(Err(LineError::TooLong));
+        if let Some(err) = self.refused {
+            let counted = tally.record(Err(err));
             fatal = fatal.or(counted.err());
         }
         fatal.map_or(Ok(()), Err)

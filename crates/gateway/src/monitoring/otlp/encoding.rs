@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::latin_1::mended_protobuf;
+use super::utf_8::mended_protobuf;
 use crate::http::body::{List, Span, parse_flat, refusal_of};
 use crate::messaging::publish::content_type;
 use crate::messaging::records::MAX_LIST_ITEMS;

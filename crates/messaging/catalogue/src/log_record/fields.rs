@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use memchr::memchr2;
 
-use super::decoded;
 use super::levels::Scale;
 
 /// Levels of objects and lists that are read. Deeper levels are skipped.
@@ -224,7 +223,7 @@ impl<'a> Fields<'a, '_> {
     /// Reads the form of journald for a text with colours, or in another encoding: a list of numbers.
     fn read_bytes(&mut self, path: &str) -> Option<()> {
         let mut lists = serde_json::Deserializer::from_str(self.rest).into_iter::<Vec<u8>>();
-        (self.found)(Meaning::Text(0), path, &decoded(&lists.next()?.ok()?));
+        (self.found)(Meaning::Text(0), path, &String::from_utf8_lossy(&lists.next()?.ok()?));
         self.take(lists.byte_offset());
         Some(())
     }

@@ -60,7 +60,7 @@ fn a_byte_of_latin_1_hides_nothing() {
     );
     assert_eq!(
         (&*record.text, record.level),
-        ("Müller pays 5 €", Some(Severity::Error))
+        ("M\u{FFFD}ller pays 5 €", Some(Severity::Error))
     );
 }
 

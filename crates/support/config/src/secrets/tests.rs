@@ -65,6 +65,20 @@ fn a_secret_is_the_same_however_it_was_saved() {
     assert_eq!(texts(&load(&format!("{FIRST}\r\n")).unwrap()), [FIRST]);
 }
 
+#[test]
+fn utf_16_without_a_mark_gives_no_key_but_a_binary_secret_does() {
+    // With the umlaut, the line is not UTF-8, like a binary secret.
+    for text in [FIRST.to_owned(), format!("{FIRST}ü")] {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let file = SecretFile::new(Vec::from_iter(text.encode_utf16().flat_map(order)));
+            assert_refused(file.read(), FIRST, "…:1: the text has a NUL byte…save it as UTF-8");
+        }
+    }
+    let binary = Vec::from_iter((0..32_u8).map(|n| n * 8));
+    let secrets = SecretFile::new(&binary).read().unwrap();
+    assert!(secrets.iter().eq([&binary[..]]));
+}
+
 /// Values of the variable, and texts of a file, with ` | ` for a line break. `SECRET` stands for a valid secret.
 #[test]
 fn an_invalid_secret_is_refused_with_the_remedy_and_not_shown() {

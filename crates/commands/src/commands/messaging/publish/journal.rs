@@ -198,7 +198,7 @@ impl Shipper<'_> {
                 self.tally.record(outcome.map(drop).map_err(LineError::Publish))?;
             }
         }
-        if batch.has_long_line {
+        if batch.refused.is_some() {
             self.tally.record(Err(LineError::TooLong))?;
         }
         if let Some(cursor) = last {
@@ -210,7 +210,8 @@ impl Shipper<'_> {
     /// Adds the record of a line, if it is to be published. Returns its cursor.
     fn add(&mut self, line: Line, batch: &mut PendingBatch) -> Option<String> {
         let Line::Whole(line) = line else {
-            batch.has_long_line = true;
+            // `journalctl` writes UTF-8, so no line is malformed UTF-16.
+            batch.refused = Some(LineError::TooLong);
             return None;
         };
         let record = Record::parse(&line, &mut self.tracebacks);

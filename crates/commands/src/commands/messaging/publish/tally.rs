@@ -2,6 +2,7 @@
 
 use bellwether_client::{PublishError, Published};
 use bellwether_message::MAX_PAYLOAD_BYTES;
+use bellwether_text::Line;
 use serde::Serialize;
 
 use crate::arguments::publishing::unreached_warning;
@@ -11,9 +12,9 @@ use crate::output::Format;
 /// Failed lines that are reported individually; further ones are only counted.
 const MAX_FAILURES_REPORTED: u64 = 20;
 
-/// Warning about text in another encoding, such as Windows-1252.
-pub(super) const PUBLISHED_AS_BYTES: &str =
-    "text in another encoding than UTF-8 and is published as bytes; save the file as UTF-8, or give --content-type";
+/// Warning about a payload that may be text in another encoding, such as Windows-1252.
+pub(super) const NOT_TEXT: &str =
+    "not UTF-8 or has a NUL byte, and is published unchanged; save text as UTF-8, or give --content-type";
 
 /// The totals of one run.
 #[derive(Debug, Default, Serialize)]
@@ -31,7 +32,7 @@ pub(super) struct Tally {
     /// Failed lines that may be published.
     #[serde(skip)]
     unknown: u64,
-    /// Whether text in another encoding was reported.
+    /// Whether a line that is not text was reported.
     #[serde(skip)]
     has_warned: bool,
     /// Whether a warning of the node was printed.
@@ -74,12 +75,12 @@ impl Tally {
         }
     }
 
-    /// Reports the first line with text in another encoding. `index` counts from the first line that is not in the
+    /// Reports the first line that is not text. `index` counts from the first line that is not in the
     /// tally yet.
     pub(super) fn warn_of_encoding(&mut self, index: u64) {
         if !std::mem::replace(&mut self.has_warned, true) {
             let line = self.published + self.failed + index + 1;
-            print_stderr(format_args!("line {line} is {PUBLISHED_AS_BYTES}"));
+            print_stderr(format_args!("line {line} is {NOT_TEXT}"));
         }
     }
 
@@ -131,6 +132,8 @@ impl Tally {
 pub(super) enum LineError {
     #[error("the line is too long: no node accepts more than {MAX_PAYLOAD_BYTES} bytes")]
     TooLong,
+    #[error("{}", Line::MALFORMED)]
+    Malformed,
     #[error(transparent)]
     Publish(#[from] PublishError),
 }

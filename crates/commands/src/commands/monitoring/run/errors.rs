@@ -9,7 +9,6 @@ use std::pin::pin;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use bellwether::catalogue::log_record::decoded;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::ChildStderr;
 use tokio::time::sleep;
@@ -73,7 +72,7 @@ fn leave_to(cat: &str, pipe: &OwnedFd) -> io::Result<()> {
 
 /// Of a line that a progress bar has overwritten, only the last state counts.
 fn last_lines(bytes: &[u8]) -> Vec<String> {
-    let text = decoded(bytes);
+    let text = String::from_utf8_lossy(bytes);
     let shown = |line: &str| Some(line.rsplit('\r').find(|part| !part.trim().is_empty())?.to_owned());
     let mut lines = Vec::from_iter(text.lines().filter_map(shown));
     lines.split_off(lines.len().saturating_sub(KEPT_LINES))
@@ -87,7 +86,7 @@ mod tests {
     fn the_last_lines_are_those_that_a_terminal_would_show() {
         assert_eq!(
             last_lines(b"1%\r99%\r\n  M\xfcller\n \n\nend"),
-            ["99%", "  Müller", "end"]
+            ["99%", "  M\u{FFFD}ller", "end"]
         );
         let many = last_lines(format!("{}end\n", "line\n".repeat(99)).as_bytes());
         assert_eq!((many.len(), many.last().unwrap().as_str()), (KEPT_LINES, "end"));

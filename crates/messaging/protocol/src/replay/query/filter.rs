@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bellwether_broker::Sieve;
 use bellwether_catalogue::Message;
 use bellwether_catalogue::families::logging::LogSummary;
-use bellwether_catalogue::log_record::{LogRecord, decoded};
+use bellwether_catalogue::log_record::LogRecord;
 use bellwether_catalogue::severity::severity_of;
 use bellwether_message::{Envelope, Instance, Severity, Timestamp};
 
@@ -139,7 +139,7 @@ impl Filter {
 
     fn has_text(&self, message: &Candidate<'_>, record: &LogRecord, text: &Text) -> bool {
         let is_in_whole = || {
-            [message.topic, message.event, &decoded(message.payload)]
+            [message.topic, message.event, &String::from_utf8_lossy(message.payload)]
                 .iter()
                 .any(|part| text.is_in(part))
         };

@@ -1,4 +1,3 @@
-use bellwether_catalogue::log_record::decoded;
 use bellwether_message::{ContentType, Draft, Envelope, Instance, Sealer, Timestamp, Topic};
 
 use super::*;
@@ -27,7 +26,8 @@ fn a_text_is_found_however_the_record_encodes_it() {
         ("i/o error", br#"{"message":"I\/O error"}"#, true),
         ("a<b", br#"{"message":"a\u003cb"}"#, true),
         ("müller", br#"{"message":"M\u00dcLLER"}"#, true),
-        ("ü", b"M\xfcller", true),
+        ("ller", b"M\xfcller", true),
+        ("ü", b"M\xfcller", false),
         ("no disk", b"no \x1b[31mdisk", true),
         ("no disk", br#"{"msg":"no \u001B[31mdisk"}"#, true),
         ("ok", br#"{"MESSAGE":[111,107]}"#, true),
@@ -42,7 +42,7 @@ fn a_text_is_found_however_the_record_encodes_it() {
             filter.matches(&message(payload)),
             expected,
             "{text} in {}",
-            decoded(payload)
+            String::from_utf8_lossy(payload)
         );
     }
 }

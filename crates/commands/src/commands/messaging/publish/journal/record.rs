@@ -5,7 +5,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use bellwether::catalogue::log_record::{CONTINUATION, TRACEBACK_LEVEL, decoded};
+use bellwether::catalogue::log_record::{CONTINUATION, TRACEBACK_LEVEL};
 use bellwether_message::ContentType;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::json;
@@ -174,7 +174,7 @@ fn text_of(field: &RawValue) -> Option<String> {
         return serde_json::from_str(field.get()).ok();
     }
     let bytes: Vec<u8> = serde_json::from_str(field.get()).ok()?;
-    Some(decoded(&bytes).into_owned())
+    Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_message_of_bytes_becomes_text_and_other_messages_stay() {
         for (given, expected) in [
-            (json!(b"\x1b[31mM\xfcller \xc3\xa4"), json!("\x1b[31mMüller ä")),
+            (json!(b"\x1b[31mM\xfcller \xc3\xa4"), json!("\x1b[31mM\u{FFFD}ller ä")),
             (json!(["one", "two"]), json!(["one", "two"])),
             (json!("[1]"), json!("[1]")),
         ] {

@@ -1,8 +1,8 @@
 //! Makes UTF-8 of the texts in a request. OTLP demands that, but collectors pass on whatever bytes a log file has.
+//! A byte that is not UTF-8 becomes U+FFFD, so that it does not cost its record or the whole request.
 
 use std::borrow::Cow;
 
-use bellwether::catalogue::log_record::decoded;
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field};
 
@@ -38,7 +38,7 @@ impl Type {
 }
 
 pub(super) fn mended_json(body: &Bytes) -> Bytes {
-    match decoded(body) {
+    match String::from_utf8_lossy(body) {
         Cow::Borrowed(_) => body.clone(),
         Cow::Owned(text) => text.into(),
     }
@@ -51,7 +51,7 @@ pub(super) fn mended_protobuf(part: Part, bytes: &[u8]) -> Option<Vec<u8>> {
 
 fn mended(of: Type, mut rest: &[u8], depth: u8) -> Option<Vec<u8>> {
     if let Type::String = of {
-        return Some(decoded(rest).into_owned().into_bytes());
+        return Some(String::from_utf8_lossy(rest).into_owned().into_bytes());
     }
     let mut out = Vec::new();
     while !rest.is_empty() {
