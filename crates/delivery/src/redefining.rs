@@ -72,6 +72,10 @@ fn may_forward_all(caller: &Caller, endpoint: &Endpoint) -> Result<(), Refusal> 
     if endpoint.kind.is_on_call() {
         patterns.insert(Instance::Alerts, Pattern::new("*").into_iter().collect());
     }
+    if endpoint.quote_logs {
+        // Its pages may quote any line.
+        patterns.insert(Instance::Logging, Pattern::new("*").into_iter().collect());
+    }
     for (instance, mut patterns) in patterns {
         // The message in a dead letter may come from any topic.
         let is_of_dead_letters = |pattern: &Pattern| pattern.levels().next() == Some(DEAD_LETTERS);

@@ -23,7 +23,7 @@ use self::connecting::{CONNECT_TIMEOUT, Connected, Connector};
 use self::smtp::Mailer;
 use crate::network::Network;
 use crate::rules::address::{AddressError, Reach};
-use crate::rules::endpoint::{ChannelKind, Proxy, ProxyError, Routed};
+use crate::rules::endpoint::{Endpoint, Kind, Proxy, ProxyError};
 use crate::rules::{SecretError, Url};
 
 /// Longest time of a request, from the look-up of the name to the end of the answer. The Standard Webhooks
@@ -86,12 +86,12 @@ impl Client {
     }
 
     /// `None` if the endpoint has no URL, which its check prevents.
-    pub(crate) fn of(transport: &Arc<Transport>, routed: &Routed, reach: Reach) -> Option<Self> {
-        let mut client = Self::new(transport.clone(), routed.target()?, reach);
-        if let Some(channel) = routed.channel.as_ref().filter(|channel| channel.server.is_some()) {
-            client.mailer = Some(Mailer::new(channel, routed.endpoint.secrets.first())?);
+    pub(crate) fn of(transport: &Arc<Transport>, endpoint: &Endpoint, reach: Reach) -> Option<Self> {
+        let mut client = Self::new(transport.clone(), endpoint.target()?, reach);
+        if endpoint.kind == Kind::Email {
+            client.mailer = Some(Mailer::new(endpoint)?);
         }
-        client.moved_to = (routed.channel_kind() == Some(ChannelKind::Telegram)).then(Mutex::default);
+        client.moved_to = (endpoint.kind == Kind::Telegram).then(Mutex::default);
         Some(client)
     }
 
@@ -224,13 +224,14 @@ impl Answer {
     }
 
     /// The part of the body for people: its beginning, in printable characters, without the secrets of the endpoint.
-    pub(crate) fn excerpt(&self, routed: &Routed) -> String {
-        // These services repeat the message that they have accepted.
-        if routed.channel.is_some() && self.is_accepted() {
+    pub(crate) fn excerpt(&self, endpoint: &Endpoint) -> String {
+        // Slack answers with a word. Other services for text repeat the message that they have accepted.
+        let repeats_message = endpoint.kind.gets_text() && endpoint.kind != Kind::Slack;
+        if repeats_message && self.is_accepted() {
             return String::new();
         }
         // Shortened last, since a part of a secret is not recognised.
-        let text = routed.redact(&self.text);
+        let text = endpoint.redact(&self.text);
         text.trim().escape_debug().take(EXCERPT_CHARS).collect()
     }
 }
@@ -307,8 +308,6 @@ fn http_date(text: &str) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use crate::rules::{Endpoint, Kind};
-
     use super::*;
 
     #[test]
@@ -321,7 +320,7 @@ mod tests {
             text: format!(" {before}{path}\n"),
             ..Answer::default()
         };
-        assert_eq!(answer.excerpt(&endpoint.unwrap().into()), before + "…");
+        assert_eq!(answer.excerpt(&endpoint.unwrap()), before + "…");
     }
 
     #[test]

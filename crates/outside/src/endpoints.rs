@@ -2,7 +2,6 @@
 
 mod changes;
 mod listing;
-mod routing;
 mod stopping;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +22,7 @@ use crate::on_call::Memory;
 use crate::received::ReceivedAlerts;
 use crate::rules::EndpointName;
 use crate::rules::address::Reach;
-use crate::rules::endpoint::{Channel, Kind, Routed};
+use crate::rules::endpoint::Endpoint;
 use crate::rules::health::{Health, Switch};
 use crate::rules::received::ReceivedAlert;
 use crate::rules::told::Notification;
@@ -31,6 +30,7 @@ use crate::sending::Assignment;
 use crate::settings::Settings;
 use crate::shared::{Served, Shared};
 use crate::trial::{self, Tested};
+use crate::view::alert_filter;
 use crate::{keys, sender, webhook};
 
 /// The endpoints of a node. Cheap to clone; [`stop`](Self::stop) ends the tasks.
@@ -52,9 +52,7 @@ pub(crate) struct Inner {
     pub(crate) memory: Arc<Memory>,
     /// All other tasks.
     services: TaskTracker,
-    /// With the channels of its endpoints, and the names of the endpoints that quote logs. They change together, so that neither a
-    /// secret nor a log line goes to the server of another configuration.
-    settings: Mutex<(Settings, BTreeMap<String, Channel>, BTreeSet<String>)>,
+    settings: Mutex<Settings>,
     received: ReceivedAlerts,
     /// Ends the tasks that send.
     stop: CancellationToken,
@@ -111,9 +109,6 @@ impl Endpoints {
 
     /// Replaces the endpoints of the configuration. The messages for a removed one are kept until it is
     /// [removed](Self::remove). Returns whether anything has changed, secrets included.
-    ///
-    /// Routes, and the settings of the kinds that [`Kind`] lacks, are part of the node's configuration. So call
-    /// [`Node::take_over`] first.
     pub fn configure(&self, mut settings: Settings) -> bool {
         let inner = &self.inner;
         let changed_at = *settings.changed_at.get_or_insert_with(|| inner.node.timestamp());
@@ -125,13 +120,10 @@ impl Endpoints {
                 tracing::warn!(endpoint = %name, %err, "the work group of a webhook cannot be set; will retry");
             }
         }
-        let channels = inner.node.integration().channels();
-        let quoting = inner.node.integration().quoting_endpoints();
         let has_changed = {
             let mut current = inner.settings.lock();
-            let has_changed =
-                current.0.endpoints != settings.endpoints || current.1 != channels || current.2 != quoting;
-            *current = (settings, channels, quoting);
+            let has_changed = current.endpoints != settings.endpoints;
+            *current = settings;
             has_changed
         };
         inner.shared.notify();
@@ -176,26 +168,12 @@ impl Endpoints {
 
 impl Inner {
     fn settings(&self) -> Settings {
-        self.settings.lock().0.clone()
+        self.settings.lock().clone()
     }
 
     /// The endpoints of this node's configuration.
-    fn configured(&self) -> BTreeMap<EndpointName, Routed> {
-        let (settings, mut channels, quoting) = self.settings.lock().clone();
-        let all = settings.endpoints.into_iter().map(|(name, endpoint)| {
-            let channel = channels.remove(name.as_str()).filter(|_| endpoint.kind == Kind::Slack);
-            let (route, quotes_logs) = (self.configured_route(&name), quoting.contains(name.as_str()));
-            (
-                name,
-                Routed {
-                    endpoint,
-                    route,
-                    channel,
-                    quotes_logs,
-                },
-            )
-        });
-        all.collect()
+    fn configured(&self) -> BTreeMap<EndpointName, Endpoint> {
+        self.settings.lock().endpoints.clone()
     }
 
     /// Whether the endpoint is neither paused nor disabled.
@@ -210,9 +188,9 @@ impl Inner {
     }
 
     /// The endpoints that clients have defined.
-    fn defined(&self) -> BTreeMap<EndpointName, Routed> {
-        let all = self.shared.all::<Routed>(keys::DEFINITIONS).into_iter();
-        let valid = all.filter(|(_, routed)| routed.check().is_ok());
+    fn defined(&self) -> BTreeMap<EndpointName, Endpoint> {
+        let all = self.shared.all::<Endpoint>(keys::DEFINITIONS).into_iter();
+        let valid = all.filter(|(_, endpoint)| endpoint.check().is_ok());
         valid
             .filter_map(|(name, endpoint)| Some((name.parse().ok()?, endpoint)))
             .collect()
@@ -239,9 +217,12 @@ impl Inner {
             .other_zones()
             .into_iter()
             .filter(|other| other.is_unreachable());
+        let filters = endpoints
+            .iter()
+            .filter_map(|(name, endpoint)| Some((name.clone(), alert_filter(endpoint)?)));
         Served {
-            configured: endpoints.into_keys().collect(),
-            filters: Some(self.configured_filters()),
+            configured: endpoints.keys().cloned().collect(),
+            filters: Some(filters.collect()),
             defined: match networks.is_empty() {
                 true => BTreeSet::new(),
                 false => self.defined().into_keys().collect(),
@@ -254,16 +235,16 @@ impl Inner {
 
     /// The endpoints to which this node can send. Endpoints of its configuration come before others with the same name.
     pub(crate) fn assignments(&self) -> BTreeMap<EndpointName, Assignment> {
-        let (networks, mut all) = (self.settings.lock().0.networks.clone(), BTreeMap::new());
+        let (networks, mut all) = (self.settings.lock().networks.clone(), BTreeMap::new());
         if !networks.is_empty() {
-            for (name, routed) in self.defined() {
+            for (name, endpoint) in self.defined() {
                 let reach = Reach::Only(networks.clone());
-                all.insert(name, Assignment { routed, reach });
+                all.insert(name, Assignment { endpoint, reach });
             }
         }
-        for (name, routed) in self.configured() {
+        for (name, endpoint) in self.configured() {
             let reach = Reach::Anywhere;
-            all.insert(name, Assignment { routed, reach });
+            all.insert(name, Assignment { endpoint, reach });
         }
         all
     }

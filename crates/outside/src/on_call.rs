@@ -32,7 +32,7 @@ pub(crate) use self::unserved::Unserved;
 use crate::client::{PostError, REQUEST_TIMEOUT};
 use crate::keys;
 use crate::rules::agenda::Agenda;
-use crate::rules::endpoint::Routed;
+use crate::rules::endpoint::Endpoint;
 use crate::rules::flapping::Flapping;
 use crate::rules::incident::Notice;
 use crate::rules::notice::{Rate, Request};
@@ -55,7 +55,7 @@ pub(crate) struct Memory {
     pub(crate) flapping: Mutex<Flapping>,
     pub(crate) returns: Mutex<Returns>,
     /// When each service has last called a notice of this node invalid, and with which settings.
-    refused: Mutex<BTreeMap<EndpointName, (Routed, Instant)>>,
+    refused: Mutex<BTreeMap<EndpointName, (Endpoint, Instant)>>,
 }
 
 /// The state of the task that sends to one service.
@@ -87,10 +87,10 @@ struct Trouble {
 /// Keeps a service informed, until this node has to stop, or has handed the service over to another node.
 /// Unless the service `is_on`, nothing is sent, and its pages become overdue.
 pub(crate) async fn run(sending: Arc<Sending>, memory: Arc<Memory>, is_on: bool) {
-    let interval = Rate::of(&sending.routed).interval;
+    let interval = Rate::of(&sending.endpoint).interval;
     let mut task = OnCall {
         sending: sending.clone(),
-        agenda: Agenda::of(&sending.routed),
+        agenda: Agenda::new(&sending.endpoint),
         comparison: Comparison::default(),
         trouble: None,
         memory,
@@ -137,7 +137,7 @@ impl OnCall {
     async fn send(&mut self, mut notices: Vec<Notice>, tries: u32) -> Option<Next> {
         let Sending { shared, name, .. } = &*self.sending;
         let id = notice::id_of(name.as_str(), &notices, |id| shared.version(&keys::incident(name, id)));
-        notice::prepare(&self.sending.routed, &mut notices, id);
+        notice::prepare(&self.sending.endpoint, &mut notices, id);
         let notices = notices.as_slice();
         let quoting = self
             .quotes
@@ -158,7 +158,7 @@ impl OnCall {
             first_tries = self.comparison.record_unconfirmed(sending, &news);
             sent_at = time_at_service(sending, self.clock);
             for_client(Request::of(
-                &sending.routed,
+                &sending.endpoint,
                 sending.node.cluster(),
                 &notice::with_stories(&quoting, &sending.node.alerts().team().urls()),
                 id,
@@ -185,13 +185,13 @@ impl OnCall {
         self.clock = sent.date.map(|date| (date, Instant::now())).or(self.clock);
         // Alertmanager accepts an alert whose end has passed by its clock, and calls nobody.
         let is_mistimed =
-            sending.routed.endpoint.kind == Kind::Alertmanager && sent.date.is_some_and(|date| differ(date, sent_at));
+            sending.endpoint.kind == Kind::Alertmanager && sent.date.is_some_and(|date| differ(date, sent_at));
         self.is_correcting = is_mistimed && sent.next == Next::Done && !self.is_correcting;
         if self.is_correcting {
             return Some(Next::Retry(Duration::ZERO));
         }
         if sent.outcome.is_invalid() {
-            let refusal = (sending.routed.clone(), Instant::now());
+            let refusal = (sending.endpoint.clone(), Instant::now());
             self.memory.refused.lock().insert(sending.name.clone(), refusal);
         }
         self.agenda

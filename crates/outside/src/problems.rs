@@ -43,7 +43,7 @@ impl Problems {
         if !knows_all(inner) {
             return;
         }
-        let has_service = own.values().any(|known| known.routed.endpoint.kind.is_on_call());
+        let has_service = own.values().any(|known| known.endpoint.kind.is_on_call());
         let services = shared.all::<IgnoredAny>(keys::ON_CALL);
         let can_page = node.integration().enabled()
             && node.alerts().is_up_to_date()

@@ -4,7 +4,7 @@ use bellwether::audit::Change;
 use serde_json::json;
 
 use crate::rules::EndpointName;
-use crate::rules::endpoint::Routed;
+use crate::rules::endpoint::Endpoint;
 use crate::rules::health::Switch;
 use crate::view;
 
@@ -12,11 +12,11 @@ use crate::view;
 pub(crate) const ENDPOINT: &str = "endpoint";
 
 /// The change of a definition, for `audit`. Of the URL and the secrets it only tells that they have changed.
-pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Routed>, after: Option<&Routed>) -> Change {
-    let shown = |routed: &Routed| {
-        let mut fields = view::settings(routed);
-        fields["kind"] = routed.kind_name().into();
-        fields["address"] = json!(routed.address());
+pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Endpoint>, after: Option<&Endpoint>) -> Change {
+    let shown = |endpoint: &Endpoint| {
+        let mut fields = view::settings(endpoint);
+        fields["kind"] = endpoint.kind.name().into();
+        fields["address"] = json!(endpoint.address());
         fields
     };
     let mut change = Change::between(
@@ -26,9 +26,8 @@ pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Routed>,
         &json!(after.map(shown)),
     );
     if let Some((before, after)) = before.zip(after) {
-        let (before, after) = (&before.endpoint, &after.endpoint);
         for (field, has_changed) in [
-            ("url", before.url != after.url),
+            ("url", before.http_url() != after.http_url()),
             ("secret", before.secrets != after.secrets),
         ] {
             if has_changed {

@@ -36,6 +36,6 @@ pub(crate) mod updates;
 pub(crate) mod waiting;
 
 pub use bellwether_config::endpoint::{
-    self, Endpoint, EndpointName, EndpointNameError, Kind, MAX_NAME_BYTES, Secret, SecretError, Url, UrlError, address,
-    endpoint_of,
+    self, Endpoint, EndpointName, EndpointNameError, EndpointUrl, Kind, MAX_NAME_BYTES, Secret, SecretError, Url,
+    UrlError, address, endpoint_of,
 };

@@ -77,7 +77,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
         tokio::select! {
             _ = changes.changed() => {}
             _ = checks.tick() => {
-                if inner.assignments().values().any(|known| known.routed.endpoint.kind.is_on_call()) {
+                if inner.assignments().values().any(|known| known.endpoint.kind.is_on_call()) {
                     let open = on_call::open_keys(&inner.node);
                     inner.memory.flapping.lock().on_open(open, inner.node.uptime());
                     inner.memory.returns.lock().on_living(on_call::living(&inner.node), inner.node.uptime());
@@ -109,11 +109,11 @@ fn assigned(
     let is_own = |name: &EndpointName, assignment: &Assignment| {
         let servers = servers.get(name).map(Vec::as_slice).unwrap_or_default();
         inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
-            || (!assignment.routed.endpoint.kind.is_on_call() && inner.shared.sends_for_a_zone(name, servers))
+            || (!assignment.endpoint.kind.is_on_call() && inner.shared.sends_for_a_zone(name, servers))
     };
     // A node that stops is not ready, and still sends to its webhooks.
     let is_stopping = inner.stop_on_call.is_cancelled();
-    let may_send = |name: &EndpointName, assignment: &Assignment| match assignment.routed.endpoint.kind.is_on_call() {
+    let may_send = |name: &EndpointName, assignment: &Assignment| match assignment.endpoint.kind.is_on_call() {
         true => !is_stopping && !is_new(name) && (has_settled || pages_alone(inner)),
         false => inner.is_on(name) && (is_stopping || has_settled),
     };
@@ -135,21 +135,21 @@ fn start(
     assignment: Assignment,
     stop: &CancellationToken,
 ) -> Result<Option<Running>, GroupError> {
-    let stop = match assignment.routed.endpoint.kind.is_on_call() {
+    let stop = match assignment.endpoint.kind.is_on_call() {
         true => inner.stop_on_call.child_token(),
         false => stop.child_token(),
     };
     let sending = Sending::new(inner, name.clone(), assignment.clone(), stop.clone());
     let Some(sending) = sending else { return Ok(None) };
     let (sending, tasks) = (Arc::new(sending), TaskTracker::new());
-    let (mut started, is_on) = (1, !assignment.routed.endpoint.kind.is_on_call() || inner.is_on(name));
-    if assignment.routed.endpoint.kind.is_on_call() {
+    let (mut started, is_on) = (1, !assignment.endpoint.kind.is_on_call() || inner.is_on(name));
+    if assignment.endpoint.kind.is_on_call() {
         // Two trackers: one for this endpoint, and one for all, which a stop of the node waits for.
         inner
             .on_call_tasks
             .spawn(tasks.track_future(on_call::run(sending, inner.memory.clone(), is_on)));
     } else {
-        let endpoint = &assignment.routed.endpoint;
+        let endpoint = &assignment.endpoint;
         webhook::set_groups(&inner.node, name, endpoint, inner.configured_at(name))?;
         let instances = endpoint.by_instance();
         started = instances.len();

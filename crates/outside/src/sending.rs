@@ -17,7 +17,7 @@ use crate::client::{Client, PostError};
 use crate::endpoints::Inner;
 use crate::reports::change_of_switch;
 use crate::rules::address::Reach;
-use crate::rules::endpoint::Routed;
+use crate::rules::endpoint::Endpoint;
 use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch, without_answer};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
 use crate::rules::waiting::Waiting;
@@ -33,7 +33,7 @@ const FAILURE_EVERY: Duration = Duration::from_secs(1);
 /// An endpoint, and to which addresses its requests may go.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assignment {
-    pub(crate) routed: Routed,
+    pub(crate) endpoint: Endpoint,
     pub(crate) reach: Reach,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Sending {
     pub(crate) node: Node,
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: EndpointName,
-    pub(crate) routed: Routed,
+    pub(crate) endpoint: Endpoint,
     /// Cancelled when this node has to stop sending.
     pub(crate) stop: CancellationToken,
     client: Client,
@@ -96,18 +96,18 @@ impl Sending {
     pub(crate) fn new(
         inner: &Inner,
         name: EndpointName,
-        Assignment { routed, reach }: Assignment,
+        Assignment { endpoint, reach }: Assignment,
         stop: CancellationToken,
     ) -> Option<Self> {
         let health = inner.shared.get(&keys::health(&name)).unwrap_or_default();
-        let is_on_call = routed.endpoint.kind.is_on_call();
+        let is_on_call = endpoint.kind.is_on_call();
         Some(Self {
-            client: Client::of(&inner.transport, &routed, reach)?,
-            requests: Semaphore::new(routed.endpoint.max_requests as usize),
+            client: Client::of(&inner.transport, &endpoint, reach)?,
+            requests: Semaphore::new(endpoint.max_requests as usize),
             node: inner.node.clone(),
             shared: inner.shared.clone(),
             name,
-            routed,
+            endpoint,
             stop,
             began: Instant::now(),
             state: Mutex::new(State {
@@ -133,7 +133,7 @@ impl Sending {
     /// Number of requests that may be under way at present: one while the endpoint fails.
     pub(crate) fn max_requests(&self) -> u32 {
         match self.state.lock().pace.is_healthy() {
-            true => self.routed.endpoint.max_requests,
+            true => self.endpoint.max_requests,
             false => 1,
         }
     }
@@ -171,10 +171,10 @@ impl Sending {
         let is_partial = result.as_ref().is_ok_and(|answer| answer.is_partial);
         let (outcome, reason) = match result {
             Ok(answer) => {
-                let outcome = notice::outcome(&self.routed, answer.status, answer.retry_after, &answer.text);
+                let outcome = notice::outcome(&self.endpoint, answer.status, answer.retry_after, &answer.text);
                 let reason = match subject.has_quote && !is_partial {
                     true => format!("status {}", answer.status),
-                    false => format!("status {} {}", answer.status, answer.excerpt(&self.routed)),
+                    false => format!("status {} {}", answer.status, answer.excerpt(&self.endpoint)),
                 };
                 (outcome, reason.trim_end().to_owned())
             }
@@ -258,7 +258,7 @@ impl Sending {
     async fn admitted(&self) -> Result<SemaphorePermit<'_>, Duration> {
         let permits = match self.state.lock().pace.is_healthy() {
             true => 1,
-            false => self.routed.endpoint.max_requests,
+            false => self.endpoint.max_requests,
         };
         let permit = tokio::select! {
             // Never closed.
@@ -272,7 +272,7 @@ impl Sending {
     }
 
     fn on_success(&self) {
-        let is_reported = self.routed.endpoint.kind.is_on_call() && self.is_reported();
+        let is_reported = self.endpoint.kind.is_on_call() && self.is_reported();
         let (is_over, health) = {
             let mut state = self.state.lock();
             let was_failing = state.health.failing_since.is_some();
@@ -299,8 +299,7 @@ impl Sending {
                 .failures
                 .first()
                 .is_some_and(|last| last.at.after(ALERT_AFTER) <= now);
-            if self.routed.endpoint.kind.is_on_call() && is_unrelated && subject.tries == 1 && !state.health.is_reported
-            {
+            if self.endpoint.kind.is_on_call() && is_unrelated && subject.tries == 1 && !state.health.is_reported {
                 (state.health.failing_since, state.failing_here_since) = (None, None);
             }
             let is_first = state.health.failing_since.is_none();
@@ -315,14 +314,14 @@ impl Sending {
             }
             // The senders of an on-call service change sooner, so their failures add up.
             state.health.is_reported |=
-                self.routed.endpoint.kind.is_on_call() && state.health.has_failed_for(ALERT_AFTER, now);
-            let is_over = state.health.must_be_disabled(self.routed.endpoint.kind, now);
+                self.endpoint.kind.is_on_call() && state.health.has_failed_for(ALERT_AFTER, now);
+            let is_over = state.health.must_be_disabled(self.endpoint.kind, now);
             (is_over, is_long, state.due(is_first || is_long, FAILURE_EVERY))
         };
         if let Some(health) = health {
             self.shared.set(&keys::health(&self.name), &health);
         }
-        if is_long && (outcome.may_be_local() || !self.routed.endpoint.kind.is_on_call()) {
+        if is_long && (outcome.may_be_local() || !self.endpoint.kind.is_on_call()) {
             // Another node may reach it.
             self.hand_over(|_| true);
         }

@@ -58,7 +58,8 @@ pub(crate) struct Served {
     pub(crate) configured: BTreeSet<EndpointName>,
     /// Endpoints that clients have defined.
     pub(crate) defined: BTreeSet<EndpointName>,
-    /// What the on-call services of its configuration take. `None` from release 0.4.0 or earlier.
+    /// What the on-call services of its configuration take. `None` from a node that has withdrawn. Release 0.9.0 chooses
+    /// another sender if a node with endpoints leaves this out.
     pub(crate) filters: Option<BTreeMap<EndpointName, AlertFilter>>,
     /// On-call services that fail, and to which the node has just had a connection.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -69,12 +70,12 @@ pub(crate) struct Served {
     /// On-call services that have lately called a notice of the node invalid.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) refused: BTreeSet<EndpointName>,
-    /// Whether the node keeps the record of a page that waits. False from release 0.5.0 or earlier.
+    /// True unless the node has withdrawn. Only release 0.9.0 reads it: it drops the record of a waiting page whose sender says false.
     pub(crate) judges_pages: bool,
     /// The zones that the node does not reach, and whose messages it so cannot send to a webhook.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unreached_zones: BTreeSet<ZoneName>,
-    /// `None` from a node without an on-call service, or of release 0.6.0 or earlier.
+    /// `None` from a node without an on-call service, or that has not checked its paging yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) heartbeat: Option<Beat>,
 }
@@ -210,21 +211,6 @@ impl Shared {
         Vec::from_iter(others.map(|(node, (_, served))| (node.clone(), served.heartbeat.clone())))
     }
 
-    /// The members of release 0.4.0 or earlier that can send to each endpoint.
-    pub(crate) fn earlier_servers(&self) -> BTreeMap<EndpointName, Vec<NodeId>> {
-        let mut servers: BTreeMap<EndpointName, Vec<NodeId>> = BTreeMap::new();
-        for (node, (_, served)) in &self.state.read().others {
-            for name in served
-                .configured
-                .union(&served.defined)
-                .filter(|_| served.filters.is_none())
-            {
-                servers.entry(name.clone()).or_default().push(node.clone());
-            }
-        }
-        servers
-    }
-
     /// What an on-call service takes that another member has in its configuration.
     pub(crate) fn filter_elsewhere(&self, name: &EndpointName) -> Option<AlertFilter> {
         let state = self.state.read();
@@ -234,12 +220,9 @@ impl Shared {
             .find_map(|(_, served)| served.filters.as_ref()?.get(name).cloned())
     }
 
-    /// The node that sends to an endpoint, of its [servers](Self::servers). Nodes up to 0.4.0 only count turns.
+    /// The node that sends to an endpoint, of its [servers](Self::servers). While no sender is named, turns choose it.
     pub(crate) fn sender(&self, name: &EndpointName, servers: &[NodeId]) -> Option<NodeId> {
-        let named: Option<NodeId> = self.get(&keys::sender(name));
-        let is_earlier =
-            |node: &NodeId| node != self.node.id() && self.announces(node, |served| served.filters.is_none());
-        match named.filter(|_| !servers.iter().any(is_earlier)) {
+        match self.get::<NodeId>(&keys::sender(name)) {
             Some(named) => turn::named_or_first(name.as_str(), servers, &named).cloned(),
             None => {
                 let health: Health = self.get(&keys::health(name)).unwrap_or_default();

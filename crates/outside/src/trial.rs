@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{Client, PostError};
 use crate::endpoints::Inner;
-use crate::rules::endpoint::{Body, Routed};
+use crate::rules::endpoint::{Body, Endpoint};
 use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::notice::{Request, TEST_KEY};
-use crate::rules::{EndpointName, Kind, notice};
+use crate::rules::{EndpointName, notice};
 use crate::sending::Assignment;
 use crate::{on_call, webhook};
 
@@ -38,13 +38,13 @@ pub struct Tested {
 }
 
 /// Sends a test. An on-call service gets an alert, and its end at once.
-pub(crate) async fn run(inner: &Inner, name: &EndpointName, Assignment { routed, reach }: Assignment) -> Tested {
+pub(crate) async fn run(inner: &Inner, name: &EndpointName, Assignment { endpoint, reach }: Assignment) -> Tested {
     let mut began = Instant::now();
     let answered = async {
-        let client = Client::of(&inner.transport, &routed, reach).ok_or(PostError::Invalid)?;
+        let client = Client::of(&inner.transport, &endpoint, reach).ok_or(PostError::Invalid)?;
         let mut last = None;
-        for request in requests(&inner.node, name, &routed)? {
-            if last.is_some() && routed.endpoint.kind == Kind::Slack {
+        for request in requests(&inner.node, name, &endpoint)? {
+            if last.is_some() && endpoint.kind.gets_text() {
                 sleep(BEFORE_END).await;
                 began += BEFORE_END;
             }
@@ -59,19 +59,19 @@ pub(crate) async fn run(inner: &Inner, name: &EndpointName, Assignment { routed,
         last.ok_or(PostError::Invalid)
     };
     let (ok, status, answer) = match answered.await {
-        Ok(answer) => (answer.is_accepted(), Some(answer.status), answer.excerpt(&routed)),
-        Err(err) => (false, None, err.to_string()),
+        Ok(answer) => (answer.is_accepted(), Some(answer.status), answer.excerpt(&endpoint)),
+        Err(err) => (false, None, endpoint.redact(&err.to_string())),
     };
     Tested {
         ok,
         status,
-        answer: routed.endpoint.redact(&answer),
+        answer,
         milliseconds: began.elapsed().as_millis() as u64,
     }
 }
 
-fn requests(node: &Node, name: &EndpointName, routed: &Routed) -> Result<Vec<(HeaderMap, Bytes)>, PostError> {
-    let (endpoint, now) = (&routed.endpoint, node.timestamp());
+fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec<(HeaderMap, Bytes)>, PostError> {
+    let now = node.timestamp();
     let id = format!("test_{name}_{}", now.as_millis());
     if endpoint.kind.is_on_call() {
         let incident = Incident {
@@ -90,8 +90,8 @@ fn requests(node: &Node, name: &EndpointName, routed: &Routed) -> Result<Vec<(He
         let requests = [Event::Trigger, Event::Resolve].into_iter().map(|event| {
             let id = rand::random();
             notices[0].event = event;
-            notice::prepare(routed, &mut notices, id);
-            on_call::for_client(Request::of(routed, node.cluster(), &notices, id, now))
+            notice::prepare(endpoint, &mut notices, id);
+            on_call::for_client(Request::of(endpoint, node.cluster(), &notices, id, now))
         });
         return requests.collect();
     }

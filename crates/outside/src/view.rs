@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::rules::EndpointName;
-use crate::rules::endpoint::{Routed, Selection};
+use crate::rules::endpoint::{Endpoint, Selection};
 use crate::rules::health::Failure;
 
 /// An endpoint, its state, and its pending messages.
@@ -34,7 +34,8 @@ pub struct EndpointView {
     pub reason: Option<String>,
     /// The nodes that can send to it.
     pub nodes: Vec<NodeId>,
-    /// The nodes of release 0.4.0 or earlier that can send to it. They obey neither silences nor routes.
+    /// Always empty. The HTTP API promises the field.
+    #[doc(hidden)]
     pub earlier_nodes: Vec<NodeId>,
     /// What an on-call service takes, also if only another node has it in its configuration.
     #[doc(hidden)]
@@ -57,28 +58,21 @@ pub struct EndpointView {
 }
 
 /// What an on-call service takes; `None` for a webhook.
-pub(crate) fn alert_filter(routed: &Routed) -> Option<AlertFilter> {
-    routed.endpoint.kind.is_on_call().then(|| AlertFilter {
-        severity: routed.endpoint.severity,
-        route: routed.route.clone(),
+pub(crate) fn alert_filter(endpoint: &Endpoint) -> Option<AlertFilter> {
+    endpoint.kind.is_on_call().then(|| AlertFilter {
+        severity: endpoint.severity,
+        route: endpoint.route(),
     })
 }
 
 /// The settings that count for the kind of the endpoint.
-pub(crate) fn settings(
-    Routed {
-        endpoint,
-        route,
-        channel,
-        quotes_logs,
-    }: &Routed,
-) -> Value {
+pub(crate) fn settings(endpoint: &Endpoint) -> Value {
     let mut settings = match endpoint.kind.is_on_call() {
         true => json!({
             "severity": endpoint.severity,
             "level": endpoint.level,
-            "services": route.services,
-            "tags": route.tags,
+            "services": endpoint.services,
+            "tags": endpoint.tags,
             "secrets": endpoint.secrets.len(),
         }),
         false => json!({
@@ -90,10 +84,11 @@ pub(crate) fn settings(
             "secrets": endpoint.secrets.len(),
         }),
     };
-    if let Some(channel) = channel.as_ref().filter(|channel| !channel.to.is_empty()) {
-        (settings["from"], settings["to"]) = (json!(channel.from), json!(channel.to));
+    if !endpoint.to.is_empty() {
+        settings["from"] = json!(endpoint.from);
+        settings["to"] = json!(endpoint.to);
     }
-    if *quotes_logs {
+    if endpoint.quote_logs {
         settings["quote_logs"] = true.into();
     }
     settings

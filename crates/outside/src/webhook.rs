@@ -103,7 +103,7 @@ pub(crate) async fn run(sending: Arc<Sending>, instance: Instance) {
             _ = changes.changed() => {}
             () = sleep_until(paused_until.unwrap_or_else(Instant::now)), if paused_until.is_some() => {}
             job = worker.next(), if requests.len() < most as usize => match job {
-                Some(job) if !takes(&sending.routed.endpoint, &job) => job.done(),
+                Some(job) if !takes(&sending.endpoint, &job) => job.done(),
                 Some(job) => drop(requests.spawn(deliver(sending.clone(), job))),
                 None => break,
             }
@@ -139,9 +139,9 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
         has_quote: false,
     };
     let request = || {
-        let (content_type, body) = body(&sending.routed.endpoint, &job, &id);
+        let (content_type, body) = body(&sending.endpoint, &job, &id);
         let mut headers = headers(
-            &sending.routed.endpoint,
+            &sending.endpoint,
             &webhook_id(&id),
             content_type,
             &body,

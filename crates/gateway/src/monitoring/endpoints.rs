@@ -12,7 +12,7 @@ use bellwether_delivery::{Reason, Refusal, pattern_warning, without_byte_order_m
 use bellwether_delivery::{Selecting, may_define};
 use bellwether_message::dead_letter::DEAD_LETTERS;
 use bellwether_outside::rules::EndpointName;
-use bellwether_outside::rules::endpoint::{EndpointError, Selection};
+use bellwether_outside::rules::endpoint::EndpointError;
 use bellwether_outside::rules::health::{Switch, without_answer};
 use bellwether_outside::rules::received::{ReceiveError, ReceivedAlert};
 use bellwether_outside::{ChangeError, EndpointView, Endpoints};
@@ -195,11 +195,7 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         return Err(Refusal::violation(Violation::InvalidPayload, &[], words));
     };
     let endpoints = endpoints(&api)?;
-    let mut defined = endpoints.preview(&name, fields.clone()).map_err(refusal)?;
-    if fields.get("quote_logs") == Some(&Value::Bool(true)) || endpoints.quotes_logs(&name) {
-        // Its pages may quote any line, so the client needs the rights for a webhook with this pattern.
-        defined.patterns.extend("logging/*".parse::<Selection>().ok());
-    }
+    let defined = endpoints.preview(&name, fields.clone()).map_err(refusal)?;
     let present = endpoints.defined(&name);
     may_define(
         &client,

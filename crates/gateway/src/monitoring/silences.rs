@@ -6,8 +6,6 @@ use bellwether::Timestamp;
 use bellwether::alerts::{NewSilence, Selector, SilenceError, SilenceState};
 use bellwether::catalogue::Reason as Violation;
 use bellwether_delivery::{Reason, Refusal};
-use bellwether_outside::Endpoints;
-use bellwether_problems::words::shortened;
 use bellwether_text::quantity;
 use serde::Deserialize;
 
@@ -32,7 +30,7 @@ list_routes! {
     /// Keep some alerts from on-call services for a time
     /// An alert must match each field of `select`, and there one of the values. Tags are written NAME=VALUE.
     /// body exactly {select: Selector, for: text (30m), reason: text (deploy), starts_at?: time|null}
-    /// 200 Silence - it holds at all nodes but the `missing`; `warnings` also name nodes that will not obey it
+    /// 200 Silence - it holds at all nodes but the `missing`
     POST "/v1/silences" add_silence = add, needs Silence, errors BadQuery UnknownType TooManySilences;
 
     /// End a silence; what still fails pages
@@ -72,19 +70,13 @@ async fn add(Call { api, client, .. }: Call, body: Body) -> Result<Response, Ref
         quantity::duration(&wanted.duration).ok_or_else(|| not_a_duration("for", "30m", &wanted.duration))?;
     let mut new = NewSilence::new(wanted.select, duration, wanted.reason);
     new.starts_at = wanted.starts_at;
-    let mut change = api
+    let change = api
         .node
         .alerts()
         .silences()
         .add(new, client.name())
         .await
         .map_err(|err| refusal(&err))?;
-    let earlier = shortened(api.endpoints.iter().flat_map(Endpoints::earlier_senders), ", ");
-    if !earlier.is_empty() {
-        change.warnings.push(format!(
-            "nodes of release 0.4.0 or earlier may send to an on-call service, and will not obey this silence: {earlier}"
-        ));
-    }
     Ok(json(&change))
 }
 

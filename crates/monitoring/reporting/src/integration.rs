@@ -155,18 +155,6 @@ impl Integration {
         self.state().settings.borrow().proxy.clone()
     }
 
-    /// The channels of the endpoints in the present configuration, by name.
-    #[doc(hidden)]
-    pub fn channels(&self) -> std::collections::BTreeMap<String, bellwether_config::endpoint::Channel> {
-        self.state().settings.borrow().channels.clone()
-    }
-
-    /// The names of the endpoints in the present configuration that have `quote_logs`.
-    #[doc(hidden)]
-    pub fn quoting_endpoints(&self) -> std::collections::BTreeSet<String> {
-        self.state().settings.borrow().quoting_endpoints.clone()
-    }
-
     /// The heartbeat URL in the present configuration.
     #[doc(hidden)]
     pub fn heartbeat_url(&self) -> Option<bellwether_config::endpoint::Url> {

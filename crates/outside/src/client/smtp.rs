@@ -20,7 +20,7 @@ use super::connecting::Connector;
 use super::{Answer, PostError, REQUEST_TIMEOUT};
 use crate::network::Connection;
 use crate::rules::Secret;
-use crate::rules::endpoint::{Channel, MailSecurity};
+use crate::rules::endpoint::{Endpoint, MailSecurity};
 
 /// Longest wait for the answer to a command (RFC 5321, section 4.5.3.2). lettre has no time limit for a connection that is open.
 const ANSWERED_WITHIN: Duration = Duration::from_mins(5);
@@ -43,14 +43,16 @@ pub(super) struct Mailer {
 
 impl Mailer {
     /// `None` if the server or an address is missing or invalid, which the check of the endpoint prevents.
-    pub(super) fn new(channel: &Channel, password: Option<&Secret>) -> Option<Self> {
-        let (server, from) = (channel.server.as_ref()?, channel.from.as_ref()?);
+    pub(super) fn new(endpoint: &Endpoint) -> Option<Self> {
+        let server = endpoint.mail_server()?;
+        let from = endpoint.from.as_ref()?;
+        let password = endpoint.secrets.first();
         Some(Self {
             security: server.security,
             user: server.user.as_ref().unwrap_or(from).clone(),
             password: password.filter(|_| server.security != MailSecurity::Plain).cloned(),
             from: from.parse().ok()?,
-            to: channel.to.iter().map(|to| to.parse().ok()).collect::<Option<_>>()?,
+            to: endpoint.to.iter().map(|to| to.parse().ok()).collect::<Option<_>>()?,
         })
     }
 

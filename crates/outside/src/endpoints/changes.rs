@@ -1,16 +1,15 @@
 //! Changes to endpoints by clients, on all nodes.
 
+use bellwether::Timestamp;
 use bellwether::audit::Change;
 use bellwether::work::{GroupBegin, GroupError};
-use bellwether::{NodeId, Timestamp};
 use bellwether_problems::Kind;
-use bellwether_problems::words::shortened;
 use serde_json::{Map, Value, json};
 
 use super::{Endpoints, Inner};
 use crate::reports::{ENDPOINT, change_of_definition, change_of_switch};
 use crate::rules::address::{self, AddressError, Reach};
-use crate::rules::endpoint::{EndpointError, MAX_ENDPOINTS, Routed};
+use crate::rules::endpoint::{EndpointError, MAX_ENDPOINTS};
 use crate::rules::health::{Health, Switch};
 use crate::rules::{Endpoint, EndpointName};
 use crate::{keys, problems, webhook};
@@ -18,13 +17,7 @@ use crate::{keys, problems, webhook};
 impl Endpoints {
     /// The endpoint that a client has defined with this name.
     pub fn defined(&self, name: &EndpointName) -> Option<Endpoint> {
-        self.inner.defined().remove(name).map(|routed| routed.endpoint)
-    }
-
-    /// Whether a client has defined the endpoint with `quote_logs`.
-    #[doc(hidden)]
-    pub fn quotes_logs(&self, name: &EndpointName) -> bool {
-        self.inner.defined().get(name).is_some_and(|routed| routed.quotes_logs)
+        self.inner.defined().remove(name)
     }
 
     /// The endpoint that [`set`](Self::set) would define with these fields.
@@ -32,7 +25,7 @@ impl Endpoints {
     /// # Errors
     /// [`ChangeError::Endpoint`].
     pub fn preview(&self, name: &EndpointName, fields: Map<String, Value>) -> Result<Endpoint, ChangeError> {
-        Ok(Routed::from_fields(self.inner.defined().get(name), fields)?.endpoint)
+        Ok(Endpoint::from_fields(self.inner.defined().get(name), fields)?)
     }
 
     /// Defines an endpoint on all nodes, or changes these fields of it. Returns whether it is new. `by` is the name of
@@ -54,29 +47,25 @@ impl Endpoints {
         if existing.is_none() && defined.len() >= MAX_ENDPOINTS {
             return Err(ChangeError::TooMany);
         }
-        let routed = Routed::from_fields(existing, fields)?;
-        if !routed.route.is_empty() && existing.is_none_or(|existing| existing.route.is_empty()) {
-            inner.check_route(name).await?;
-        }
-        let endpoint = &routed.endpoint;
+        let endpoint = Endpoint::from_fields(existing, fields)?;
         // A name is checked when it is resolved.
-        let target = routed.target();
+        let target = endpoint.target();
         if let Some((url, address)) = target.as_ref().and_then(|url| Some((url, url.host().parse().ok()?))) {
             address::check(address, url.is_tls(), &Reach::Only(networks))?;
         }
         if !endpoint.kind.is_on_call() {
-            webhook::set_groups(&inner.node, name, endpoint, None)?;
+            webhook::set_groups(&inner.node, name, &endpoint, None)?;
         }
         let is_new = existing.is_none();
         if is_new {
             // A request that was under way when an endpoint with this name was removed may have left something.
             inner.forget(name);
         }
-        inner.shared.set(&keys::definition(name), &routed);
-        webhook::delete_groups(&inner.node, name, Some(endpoint));
+        inner.shared.set(&keys::definition(name), &endpoint);
+        webhook::delete_groups(&inner.node, name, Some(&endpoint));
         inner
             .node
-            .audit(by, change_of_definition(name, existing, Some(&routed)));
+            .audit(by, change_of_definition(name, existing, Some(&endpoint)));
         inner.store().await.map(|()| is_new)
     }
 
@@ -207,16 +196,4 @@ pub enum ChangeError {
     /// The change is in force, but not on disk.
     #[error("the change is in force, but not on disk, and may be lost with the node: {0}")]
     NotStored(String),
-    /// Nodes that know no routes could send to the endpoint.
-    #[error(
-        "the endpoint `{name}` cannot have `services` or `tags` while nodes of release 0.4.0 or earlier could send to it; \
-         upgrade {} first",
-        shortened(nodes, ", ")
-    )]
-    EarlierNodes {
-        /// Name of the endpoint.
-        name: EndpointName,
-        /// The nodes.
-        nodes: Vec<NodeId>,
-    },
 }

@@ -7,10 +7,9 @@ use bellwether::work::{GroupFigures, GroupName};
 use tokio::task::JoinSet;
 
 use super::{ChangeError, Endpoints};
-use crate::rules::endpoint::Routed;
 use crate::rules::health::{Health, Switch};
 use crate::rules::waiting::Waiting;
-use crate::rules::{EndpointName, endpoint_of};
+use crate::rules::{Endpoint, EndpointName, endpoint_of};
 use crate::view::{EndpointView, alert_filter, settings};
 use crate::{keys, webhook};
 
@@ -44,11 +43,10 @@ impl Endpoints {
         let groups = names.iter().flat_map(|name| webhook::groups_of(&inner.node, name));
         let mut metrics = metrics(&inner.node, groups.collect()).await;
         let (configured, defined, mut servers) = (inner.configured(), inner.defined(), inner.shared.servers());
-        let mut earlier = inner.shared.earlier_servers();
         let view = |name: EndpointName| {
-            let (routed, defined_in) = match (configured.get(&name), defined.get(&name)) {
-                (None, Some(routed)) => (Some(routed), "api"),
-                (routed, _) => (routed, "file"),
+            let (endpoint, defined_in) = match (configured.get(&name), defined.get(&name)) {
+                (None, Some(endpoint)) => (Some(endpoint), "api"),
+                (endpoint, _) => (endpoint, "file"),
             };
             let nodes = servers.remove(&name).unwrap_or_default();
             let health: Health = inner.shared.get(&keys::health(&name)).unwrap_or_default();
@@ -66,13 +64,13 @@ impl Endpoints {
                 Switch::Active | Switch::Paused { .. } => ("active", None, failure),
             };
             EndpointView {
-                kind: routed.map(Routed::kind_name),
+                kind: endpoint.map(|endpoint| endpoint.kind.name()),
                 defined_in,
                 changed_by: definition.filter(|_| defined_in == "api"),
-                address: routed.and_then(Routed::address),
-                settings: routed.map(settings).unwrap_or_default(),
-                earlier_nodes: earlier.remove(&name).unwrap_or_default(),
-                takes: routed.map_or_else(|| inner.shared.filter_elsewhere(&name), alert_filter),
+                address: endpoint.and_then(Endpoint::address),
+                settings: endpoint.map(settings).unwrap_or_default(),
+                earlier_nodes: Vec::new(),
+                takes: endpoint.map_or_else(|| inner.shared.filter_elsewhere(&name), alert_filter),
                 state,
                 until,
                 reason,

@@ -57,8 +57,8 @@ impl Comparison {
             .mesh()
             .is_none_or(|mesh| mesh.has_joined() || mesh.is_first_to_start());
         let rule = Rule {
-            severity: sending.routed.endpoint.severity,
-            level: sending.routed.endpoint.alert_level(),
+            severity: sending.endpoint.severity,
+            level: sending.endpoint.alert_level(),
             is_complete: !sending.node.is_signed() || (has_joined && sending.node.uptime() >= COMPLETE_AFTER),
         };
         let paging = alerts.paging();
@@ -83,11 +83,12 @@ impl Comparison {
         };
         let is_meant = |key: &str| keys.as_ref().is_none_or(|keys| keys.contains(key));
         self.recall(sending, is_meant);
+        let route = sending.endpoint.route();
         let recipient = Recipient {
             rule,
-            is_per_host: sending.routed.endpoint.kind == Kind::Alertmanager,
-            rings_again: sending.routed.endpoint.kind == Kind::Slack,
-            verdict: &|alert, node| paging.verdict(alert, node, &sending.routed.route),
+            is_per_host: sending.endpoint.kind == Kind::Alertmanager,
+            rings_again: sending.endpoint.kind.gets_text(),
+            verdict: &|alert, node| paging.verdict(alert, node, &route),
             tags: &|alert, node| paging.tags(alert, node),
             lost: &|| alerts.with_prefix(NODE_FAILURE),
         };

@@ -42,7 +42,7 @@ impl Heartbeat {
         }
         let fingerprint = self.url.as_ref().map(fingerprint).unwrap_or_default();
         let mut beats = inner.shared.heartbeats();
-        // A node of an earlier release does not tell its URL, and calls by itself.
+        // A node that has not told its URL yet may have the same.
         beats.retain(|(_, beat)| beat.as_ref().is_none_or(|beat| beat.url == fingerprint));
         self.own = can_page.map(|can_page| Beat {
             url: fingerprint,

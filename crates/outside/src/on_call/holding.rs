@@ -11,7 +11,6 @@ use bellwether_mesh::{Life, Mesh};
 use bellwether_problems::{About, Check, Kind};
 
 use super::Memory;
-use crate::rules::Kind as EndpointKind;
 use crate::rules::flapping::MAX_LATE;
 use crate::rules::incident::{Event, Incident, Notice, is_about_lost_nodes};
 use crate::rules::sequel::{Sequel, Trouble, is_absence, kind_in, sequel};
@@ -94,7 +93,7 @@ impl Holding {
             };
             if kind.is_some() && is_last() {
                 for (key, severity, cause) in of_nodes.iter() {
-                    if cause.as_ref() == Some(&old.key) && *severity >= sending.routed.endpoint.severity {
+                    if cause.as_ref() == Some(&old.key) && *severity >= sending.endpoint.severity {
                         end.consequences.insert(key.clone());
                         waits |= due_for < CONSEQUENCES_WITHIN;
                     }
@@ -105,7 +104,7 @@ impl Holding {
             }
             if waits && due_for < MAX_LATE && !is_ended_by_person(node, old) {
                 waiting.insert(old.id.clone());
-            } else if sending.routed.endpoint.kind == EndpointKind::Slack {
+            } else if sending.endpoint.kind.gets_text() {
                 let alerts = trouble
                     .prefixes()
                     .into_iter()

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use crate::keys;
-use crate::rules::endpoint::ChannelKind;
+use crate::rules::Kind;
 use crate::rules::incident::Notice;
 use crate::rules::told::{self, Notification, SILENCED};
 use crate::sending::Sending;
@@ -64,9 +64,9 @@ pub(super) fn forget_unlisted(sending: &Sending) {
 fn publish(sending: &Sending, alert_id: &str, key: &str, notification: &Notification) {
     let mut payload = json!(notification);
     (payload["alert_id"], payload["alert_key"]) = (alert_id.into(), key.into());
-    payload["delivery_method"] = json!(match sending.routed.channel_kind() {
-        Some(ChannelKind::Email) => DeliveryMethod::Email,
-        Some(ChannelKind::Ntfy) => DeliveryMethod::Push,
+    payload["delivery_method"] = json!(match sending.endpoint.kind {
+        Kind::Email => DeliveryMethod::Email,
+        Kind::Ntfy => DeliveryMethod::Push,
         _ => DeliveryMethod::Webhook,
     });
     payload["message"] = notification.words(key).into();

@@ -114,7 +114,7 @@ fn probe(sending: &Sending) -> Notice {
         id: format!("missed_{}", sending.name),
         of_alert: None,
         key: own_key(sending),
-        severity: sending.routed.endpoint.severity,
+        severity: sending.endpoint.severity,
         title: format!("A page could not be sent to {}", sending.name),
         source: "bellwether".to_owned(),
         node: sending.node.id().to_string(),

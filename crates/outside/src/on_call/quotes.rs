@@ -54,7 +54,7 @@ impl Default for Quotes {
 impl Quotes {
     /// Begins the searches for new pages, and forgets the quotes of incidents that are over.
     pub(super) fn on_due(&mut self, sending: &Sending, due: &[Notice], known: &[Incident]) {
-        if !sending.routed.quotes_logs {
+        if !sending.endpoint.quote_logs {
             return;
         }
         while self.searches.try_join_next().is_some() {}
@@ -97,7 +97,7 @@ impl Quotes {
     fn ask(&mut self, sending: &Sending, notice: &Notice) -> Option<Found> {
         let Notice { event, incident } = notice;
         let has_quote = notice.tells_of_failure() || (is_repeated(sending) && *event != Event::Resolve);
-        if !sending.routed.quotes_logs || !has_quote {
+        if !sending.endpoint.quote_logs || !has_quote {
             return None;
         }
         let evidence = evidence_of(incident)?;
@@ -129,7 +129,7 @@ fn with_leads(sending: &Sending, notices: &[Notice], known: &[Incident]) -> Vec<
 
 /// Alertmanager replaces the annotations of an alert with those of each repetition.
 fn is_repeated(sending: &Sending) -> bool {
-    sending.routed.endpoint.kind == Kind::Alertmanager
+    sending.endpoint.kind == Kind::Alertmanager
 }
 
 /// `None` if logs do not show the cause of an incident.

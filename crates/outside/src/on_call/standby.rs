@@ -43,8 +43,8 @@ impl Standby {
     /// Tries a connection after each new failure, and adds what this node has found to what it announces.
     pub(crate) fn check(&mut self, inner: &Inner, known: &BTreeMap<EndpointName, Assignment>, served: &mut Served) {
         self.0.retain(|name, _| known.contains_key(name));
-        inner.memory.refused.lock().retain(|name, (routed, at)| {
-            let is_same = known.get(name).is_some_and(|known| known.routed == *routed);
+        inner.memory.refused.lock().retain(|name, (endpoint, at)| {
+            let is_same = known.get(name).is_some_and(|known| known.endpoint == *endpoint);
             if !is_same {
                 self.0.remove(name);
             } else if at.elapsed() < REFUSED_FOR {
@@ -53,10 +53,7 @@ impl Standby {
             is_same
         });
         let lacks_alerts = !inner.node.alerts().is_up_to_date() && inner.node.uptime() >= COLLECTS_WITHIN;
-        for (name, assignment) in known
-            .iter()
-            .filter(|(_, known)| known.routed.endpoint.kind.is_on_call())
-        {
+        for (name, assignment) in known.iter().filter(|(_, known)| known.endpoint.kind.is_on_call()) {
             let health: Health = inner.shared.get(&keys::health(name)).unwrap_or_default();
             match health.failing_since.and(health.failures.first()) {
                 _ if lacks_alerts => _ = served.without_alerts.insert(name.clone()),
@@ -87,7 +84,7 @@ impl Probe {
             .is_none_or(|(at, reason)| reason != failed_at && at.elapsed() >= PROBE_EVERY);
         if is_due
             && self.connecting.is_empty()
-            && let Some(client) = Client::of(&inner.transport, &assignment.routed, assignment.reach.clone())
+            && let Some(client) = Client::of(&inner.transport, &assignment.endpoint, assignment.reach.clone())
         {
             self.last = Some((Instant::now(), failed_at));
             let has_connected = self.has_connected.clone();

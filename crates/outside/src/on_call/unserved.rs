@@ -12,11 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::endpoints::Inner;
 use crate::keys;
-use crate::rules::EndpointName;
-use crate::rules::endpoint::Routed;
-use crate::rules::health::Health;
 use crate::rules::incident::Incident;
 use crate::rules::waiting::OVERDUE_AFTER;
+use crate::rules::{Endpoint, EndpointName};
 use crate::sending::Assignment;
 
 /// Time in which a service moves from one configuration to another. A node that is expected back has [`OVERDUE_AFTER`].
@@ -50,7 +48,7 @@ impl Unserved {
             expect(
                 inner,
                 name,
-                &assignment.routed,
+                &assignment.endpoint,
                 servers.get(name).map(Vec::as_slice).unwrap_or_default(),
             );
         }
@@ -97,29 +95,18 @@ impl Unserved {
 }
 
 /// Keeps the records of an endpoint that this node has.
-fn expect(inner: &Inner, name: &EndpointName, Routed { endpoint, route, .. }: &Routed, servers: &[NodeId]) {
+fn expect(inner: &Inner, name: &EndpointName, endpoint: &Endpoint, servers: &[NodeId]) {
     let (shared, node) = (&inner.shared, inner.node.id().clone());
     if !endpoint.kind.is_on_call() || inner.stop_on_call.is_cancelled() {
         return;
     }
-    let judges = |node: &NodeId| shared.announces(node, |served| served.judges_pages);
     let writer = shared
         .get::<Expected>(&keys::on_call(name))
         .map(|expected| expected.node);
     let writer = writer.as_ref().filter(|writer| servers.contains(writer));
-    if writer.or_else(|| servers.iter().filter(|server| judges(server)).min()) == Some(&node) {
-        let (severity, route) = (endpoint.severity, route.clone());
+    if writer.or_else(|| servers.iter().min()) == Some(&node) {
+        let (severity, route) = (endpoint.severity, endpoint.route());
         shared.set(&keys::on_call(name), &Expected { node, severity, route });
-    }
-    // A sender of an earlier release does not say that the page which has waited is accepted.
-    if shared.get::<serde::de::IgnoredAny>(&keys::waiting(name)).is_some()
-        && shared.sender(name, servers).is_some_and(|sender| !judges(&sender))
-        && shared
-            .get::<Health>(&keys::health(name))
-            .is_none_or(|health| health.failing_since.is_none())
-        && inner.is_on(name)
-    {
-        shared.remove(&keys::waiting(name));
     }
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use bellwether_config::endpoint::{Endpoint, Kind, Routed};
+use bellwether_config::endpoint::{Endpoint, Kind};
 
 use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::notice::{REPEATED_EVERY, Rate};
@@ -37,15 +37,11 @@ struct Failed {
 }
 
 impl Agenda {
-    /// Creates the agenda of a service of this kind.
-    pub fn new(kind: Kind) -> Self {
-        Self::of(&Endpoint::new(kind).into())
-    }
-
-    pub(crate) fn of(routed: &Routed) -> Self {
+    /// Creates the agenda of an on-call service.
+    pub fn new(endpoint: &Endpoint) -> Self {
         Self {
-            kind: routed.endpoint.kind,
-            rate: Rate::of(routed),
+            kind: endpoint.kind,
+            rate: Rate::of(endpoint),
             is_working: false,
             failed: HashMap::new(),
             sent_at: HashMap::new(),
@@ -70,7 +66,7 @@ impl Agenda {
             let failed = self.failed.get(&notice.incident.id);
             failed.is_none_or(|failed| failed.next_at <= now)
         });
-        if self.kind == Kind::Slack {
+        if self.kind.gets_text() {
             due.sort_by_key(|notice| (notice.event != Event::Trigger, Reverse(notice.incident.severity)));
         }
         // Notices that fail again and again take turns after all others, since they may be what makes the service fail.
@@ -104,7 +100,7 @@ impl Agenda {
 
     /// Records a result with its cause. Text that has only waited for the service, or for its rate limit, shares a message again.
     pub(crate) fn on_outcome(&mut self, notices: &[Notice], outcome: Outcome, next: Next, now: Duration) {
-        let gets_text = self.kind == Kind::Slack;
+        let gets_text = self.kind.gets_text();
         let is_limited = gets_text && matches!(outcome, Outcome::Answered { status: 429, .. });
         self.is_working = is_limited || (gets_text && next == Next::Done);
         // The whole service pauses then, so no less severe notice gets ahead.
@@ -186,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_refused_notice_waits_and_others_do_not() {
-        let mut agenda = Agenda::new(Kind::PagerDuty);
+        let mut agenda = Agenda::new(&Endpoint::new(Kind::PagerDuty));
         let due = || triggers(&["1", "2"]);
         let (sent, tries) = agenda.next(due(), &[], Duration::ZERO);
         assert_eq!((ids(&sent), tries), (vec!["1"], 1));
@@ -204,7 +200,7 @@ mod tests {
 
     #[test]
     fn one_invalid_alert_does_not_keep_others_from_alertmanager() {
-        let mut agenda = Agenda::new(Kind::Alertmanager);
+        let mut agenda = Agenda::new(&Endpoint::new(Kind::Alertmanager));
         let (sent, _) = agenda.next(triggers(&["1", "2", "3"]), &[], Duration::ZERO);
         assert_eq!(ids(&sent), ["1", "2", "3"]);
         agenda.on_result(&sent, Next::Retry(SECOND), Duration::ZERO);
@@ -221,7 +217,10 @@ mod tests {
     #[test]
     fn text_shares_a_message_again_once_the_service_works_unless_it_was_called_invalid() {
         for (status, expected) in [(429, [4, 0]), (503, [1, 3]), (400, [1, 1])] {
-            let (mut agenda, mut due) = (Agenda::new(Kind::Slack), triggers(&["1", "2", "3", "4"]));
+            let (mut agenda, mut due) = (
+                Agenda::new(&Endpoint::new(Kind::Slack)),
+                triggers(&["1", "2", "3", "4"]),
+            );
             agenda.on_outcome(&due, answered(status), Next::Retry(SECOND), Duration::ZERO);
             for count in expected {
                 let (sent, _) = agenda.next(due.clone(), &[], SECOND);
@@ -236,7 +235,7 @@ mod tests {
     fn alertmanager_gets_what_it_knows_every_minute_and_others_do_not() {
         let known = [incident("1"), incident("2")];
         let minute = 60 * SECOND;
-        let mut agenda = Agenda::new(Kind::Alertmanager);
+        let mut agenda = Agenda::new(&Endpoint::new(Kind::Alertmanager));
         // This node takes over, and does not know when they were sent.
         let (sent, _) = agenda.next(Vec::new(), &known, Duration::ZERO);
         assert_eq!(ids(&sent), ["1", "2"]);
@@ -248,7 +247,7 @@ mod tests {
         agenda.on_result(&sent, Next::Retry(5 * SECOND), minute);
         assert!(agenda.next(Vec::new(), &known, minute + SECOND).0.is_empty());
         assert!(
-            Agenda::new(Kind::PagerDuty)
+            Agenda::new(&Endpoint::new(Kind::PagerDuty))
                 .next(Vec::new(), &known, minute)
                 .0
                 .is_empty()
@@ -257,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_notice_that_keeps_failing_delays_neither_another_notice_nor_its_own_end() {
-        let (mut agenda, mut first) = (Agenda::new(Kind::PagerDuty), triggers(&["1"]));
+        let (mut agenda, mut first) = (Agenda::new(&Endpoint::new(Kind::PagerDuty)), triggers(&["1"]));
         for _ in 0..2 {
             agenda.on_result(&first, Next::Retry(SECOND), Duration::ZERO);
         }

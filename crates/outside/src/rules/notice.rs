@@ -12,11 +12,10 @@ use bellwether_message::Timestamp;
 use bellwether_text::shortened;
 use serde_json::{Map, Value, json};
 
-use bellwether_config::endpoint::Secret;
-use bellwether_config::endpoint::{ChannelKind, Endpoint, Kind, Routed, Url};
+use bellwether_config::endpoint::{Endpoint, Kind, Secret, Url};
 
 pub(crate) use self::alertmanager::add_labels;
-use self::chat::{Row, SLACK};
+use self::chat::Row;
 pub(crate) use self::mail::id_of;
 pub(crate) use self::page::one_line;
 pub(crate) use self::story::with_stories;
@@ -54,11 +53,11 @@ impl Rate {
         }
     }
 
-    pub(crate) fn of(routed: &Routed) -> Self {
-        match Row::of(routed) {
-            Some(row) => row.rate,
-            None if is_mail(routed) => mail::RATE,
-            None => Self::new(batch_size(routed.endpoint.kind), 0),
+    pub(crate) fn of(endpoint: &Endpoint) -> Self {
+        match endpoint.kind {
+            Kind::Email => mail::RATE,
+            Kind::Alertmanager => Self::new(256, 0),
+            _ => Row::of(endpoint).map_or(Self::new(1, 0), |row| row.rate),
         }
     }
 }
@@ -72,16 +71,18 @@ pub(crate) struct Request {
 
 impl Request {
     /// The request with notices that were [prepared](prepare) with the same `id`. `None` if the endpoint is invalid.
-    pub(crate) fn of(routed: &Routed, cluster: &str, notices: &[Notice], id: u128, now: Timestamp) -> Option<Self> {
-        let json = || Self::json(&body(&routed.endpoint, cluster, notices, now));
-        Some(match (Row::of(routed), &routed.channel) {
-            (Some(row), _) => row.request(routed, notices),
-            (None, Some(channel)) => Self {
+    pub(crate) fn of(endpoint: &Endpoint, cluster: &str, notices: &[Notice], id: u128, now: Timestamp) -> Option<Self> {
+        Some(match endpoint.kind {
+            Kind::Email => Self {
                 headers: Vec::new(),
-                body: mail::message(channel, notices, id, now)?,
+                body: mail::message(endpoint, notices, id, now)?,
             },
-            (None, None) if routed.endpoint.kind == Kind::Alertmanager => json().with_token(&routed.endpoint),
-            (None, None) => json(),
+            Kind::Alertmanager => {
+                let alerts = notices.iter().map(|notice| alertmanager::alert(notice, cluster, now));
+                Self::json(&alerts.collect()).with_token(endpoint)
+            }
+            Kind::PagerDuty => Self::json(&pagerduty(notices.first()?, cluster, endpoint.secrets.first())),
+            _ => Row::of(endpoint)?.request(endpoint, notices),
         })
     }
 
@@ -101,62 +102,29 @@ impl Request {
 }
 
 /// Adds to the notices of one request what a mail needs. `id` is that of the mail.
-pub(crate) fn prepare(routed: &Routed, notices: &mut [Notice], id: u128) {
-    if is_mail(routed) {
+pub(crate) fn prepare(endpoint: &Endpoint, notices: &mut [Notice], id: u128) {
+    if endpoint.kind == Kind::Email {
         mail::begin_threads(notices, id);
     }
 }
 
 /// What an answer means, in the statuses that [`Pace`](crate::rules::pace::Pace) knows.
-pub(crate) fn outcome(routed: &Routed, status: u16, retry_after: Option<Duration>, body: &str) -> Outcome {
+pub(crate) fn outcome(endpoint: &Endpoint, status: u16, retry_after: Option<Duration>, body: &str) -> Outcome {
     /// Is tried again within seconds, also by other nodes.
     const PASSING: u16 = 408;
     /// Is tried by each node, and then less often: services lock clients out that repeat a wrong password.
     const INVALID: u16 = 400;
 
-    let row = Row::of(routed);
+    let row = Row::of(endpoint);
     let status = match status {
-        400..500 if is_mail(routed) => PASSING,
-        500.. if is_mail(routed) => INVALID,
+        400..500 if endpoint.kind == Kind::Email => PASSING,
+        500.. if endpoint.kind == Kind::Email => INVALID,
         _ if row.is_some_and(|row| row.wrong_token.contains(&status)) => INVALID,
         _ => status,
     };
     Outcome::Answered {
         status,
         retry_after: row.and_then(|row| row.wait(body)).or(retry_after),
-    }
-}
-
-fn is_mail(routed: &Routed) -> bool {
-    routed.channel_kind() == Some(ChannelKind::Email)
-}
-
-/// Number of notices that one request can have.
-pub fn batch_size(kind: Kind) -> usize {
-    match kind {
-        Kind::Alertmanager => 256,
-        Kind::Slack => SLACK.rate.notices,
-        _ => 1,
-    }
-}
-
-/// Shortest time between two requests: Slack accepts about one in a second.
-pub fn interval(kind: Kind) -> Duration {
-    match kind {
-        Kind::Slack => SLACK.rate.interval,
-        _ => Duration::ZERO,
-    }
-}
-
-/// The body of a request with these notices, in JSON.
-pub fn body(endpoint: &Endpoint, cluster: &str, notices: &[Notice], now: Timestamp) -> Value {
-    match (endpoint.kind, notices) {
-        (Kind::Alertmanager, notices) => notices
-            .iter()
-            .map(|notice| alertmanager::alert(notice, cluster, now))
-            .collect(),
-        (Kind::PagerDuty, [notice, ..]) => pagerduty(notice, cluster, endpoint.secrets.first()),
-        (_, notices) => chat::slack(&Row::of(&endpoint.clone().into()).unwrap_or(&SLACK).text(notices)),
     }
 }
 
@@ -235,7 +203,12 @@ fn alert_type(key: &str) -> &str {
 pub(super) mod tests {
     use bellwether_message::Severity;
 
+    use super::chat::SLACK;
     use super::*;
+
+    fn body(endpoint: &Endpoint, cluster: &str, notices: &[Notice], now: Timestamp) -> Value {
+        serde_json::from_slice(&Request::of(endpoint, cluster, notices, 1, now).unwrap().body).unwrap()
+    }
 
     pub(crate) fn notice(event: Event) -> Notice {
         let incident = Incident {
@@ -277,7 +250,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_refused_mail_has_not_arrived_and_a_wrong_secret_is_no_passing_failure() {
-        let mail = json!({"kind": "email", "url": "smtp://m.test", "from": "a@b.test", "to": "c@b.test"});
+        let mail = json!({"kind": "email", "url": "smtp://m.test", "from": "a@b.test", "to": ["c@b.test"]});
         let discord = json!({"kind": "discord", "url": "https://d.test"});
         for (fields, status, is_invalid) in [
             (&mail, 451, false),
@@ -285,8 +258,8 @@ pub(super) mod tests {
             (&mail, 535, true),
             (&discord, 404, true),
         ] {
-            let routed = serde_json::from_value(fields.clone()).unwrap();
-            let outcome = outcome(&routed, status, None, "");
+            let endpoint = serde_json::from_value(fields.clone()).unwrap();
+            let outcome = outcome(&endpoint, status, None, "");
             assert_eq!(
                 (outcome.is_refusal(), outcome.is_invalid()),
                 (true, is_invalid),

@@ -15,7 +15,6 @@ use bellwether_text::quantity::Unit;
 pub(crate) use self::held::{Held, form_of};
 pub(crate) use self::macros::{definition, layer, tables};
 use super::error::ConfigError;
-use super::integration::resources::ResourceLayer;
 use super::origin::Setting;
 
 /// Definition of one key. `T` holds the value in force.
@@ -258,12 +257,8 @@ pub(crate) trait Given {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableLayer {
     values: BTreeMap<&'static str, Value>,
-    /// For the integration: the routes and recipients of endpoints, by name. `Layer` and `EndpointLayer` cannot get further fields.
-    pub(crate) of_endpoints: BTreeMap<String, BTreeMap<String, Value>>,
     /// For the integration: the labels that thresholds select, by id. `ThresholdLayer` cannot get further fields.
     pub(crate) threshold_labels: BTreeMap<String, BTreeMap<String, String>>,
-    /// For the integration: the tables in `resources`, by name.
-    pub(crate) resources: BTreeMap<String, ResourceLayer>,
 }
 
 impl Given for TableLayer {
@@ -282,9 +277,6 @@ impl Given for TableLayer {
     fn fill_from(&mut self, weaker: &mut Self) {
         for (key, value) in std::mem::take(&mut weaker.values) {
             self.values.entry(key).or_insert(value);
-        }
-        for (name, mut weaker) in std::mem::take(&mut weaker.resources) {
-            self.resources.entry(name).or_default().fill_from(&mut weaker);
         }
     }
 }

@@ -4,12 +4,11 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 pub mod address;
-mod channel;
+mod kinds;
 mod mail;
 mod name;
 mod proxy;
 mod reading;
-mod route;
 mod secret;
 mod url;
 
@@ -21,23 +20,19 @@ use bellwether_catalogue::Message;
 use bellwether_catalogue::alert::Level;
 use bellwether_catalogue::families::alerts::NotificationStatus;
 use bellwether_catalogue::severity::severity_of;
+use bellwether_message::views::Selector;
 use bellwether_message::{
-    Instance, InstanceError, OrderKey, OrderKeyError, Pattern, Severity, TopicError, named, string_conversions,
+    Instance, InstanceError, OrderKey, OrderKeyError, Pattern, Severity, TopicError, string_conversions,
 };
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
-pub use self::channel::{Channel, ChannelKind, kind_names};
-#[doc(hidden)]
+pub use self::kinds::Kind;
 pub use self::mail::{MailSecurity, MailServer};
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
 pub use self::proxy::{Proxy, ProxyError, ProxySettings};
-pub(crate) use self::route::FURTHER_KEYS;
-#[doc(hidden)]
-pub use self::route::Routed;
 pub use self::secret::{Secret, SecretError};
 pub use self::url::{Url, UrlError};
 
@@ -51,32 +46,6 @@ pub const MAX_REQUESTS: u32 = 64;
 pub const MAX_SECRETS: usize = 4;
 /// A part of a URL's path that is at least this long may be a secret by itself.
 const SECRET_PART_BYTES: usize = 16;
-/// Path at which Alertmanager takes alerts.
-const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
-/// The URL of PagerDuty, unless the endpoint has another, such as the URL of the service in the EU.
-const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
-
-named! {
-    /// The kind of an endpoint.
-    pub enum Kind {
-        /// A program that takes messages by the Standard Webhooks specification.
-        Webhook = "webhook",
-        /// PagerDuty, or another service with its Events API v2.
-        PagerDuty = "pagerduty",
-        /// Slack, or another chat with its incoming webhooks. Endpoints for mail, ntfy, Telegram, Discord and Teams also have this
-        /// kind here; the configuration of the node has the rest of their settings.
-        Slack = "slack",
-        /// Alertmanager, by its API v2.
-        Alertmanager = "alertmanager",
-    }
-}
-
-impl Kind {
-    /// Whether it is sent the alerts of the mesh, and not messages.
-    pub fn is_on_call(self) -> bool {
-        self != Self::Webhook
-    }
-}
 
 /// The body of a webhook's requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,20 +58,66 @@ pub enum Body {
     Payload,
 }
 
+/// The `url` of an endpoint. Its scheme tells the two forms apart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum EndpointUrl {
+    /// For every kind but [`Kind::Email`].
+    Http(Url),
+    /// For [`Kind::Email`].
+    Mail(MailServer),
+}
+
+impl FromStr for EndpointUrl {
+    type Err = EndpointError;
+
+    fn from_str(text: &str) -> Result<Self, EndpointError> {
+        Ok(match trim(text).to_ascii_lowercase().starts_with("smtp") {
+            true => Self::Mail(text.parse()?),
+            false => Self::Http(text.parse()?),
+        })
+    }
+}
+
+impl TryFrom<String> for EndpointUrl {
+    type Error = EndpointError;
+
+    fn try_from(text: String) -> Result<Self, EndpointError> {
+        text.parse()
+    }
+}
+
+impl From<Url> for EndpointUrl {
+    fn from(url: Url) -> Self {
+        Self::Http(url)
+    }
+}
+
+/// The whole URL, whose path may be secret.
+impl From<EndpointUrl> for String {
+    fn from(url: EndpointUrl) -> Self {
+        match url {
+            EndpointUrl::Http(url) => url.into(),
+            EndpointUrl::Mail(server) => server.to_string(),
+        }
+    }
+}
+
 /// A system outside the mesh, and the requests to it.
 ///
 /// Its JSON is kept on disk and sent to other nodes, encrypted. A node that finds an unknown field in it ignores the
-/// endpoint, since the field may be a restriction.
+/// endpoint, since the field may be a restriction. So a new field must be left out of the JSON while it has its default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Endpoint {
     /// The kind of the endpoint.
     pub kind: Kind,
-    /// The URL for requests. Only PagerDuty has a default.
+    /// The URL for requests, or the mail server. Only PagerDuty and Telegram have a default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub url: Option<Url>,
-    /// For a webhook: the secrets, each of which signs every request. For PagerDuty: the routing key. For Alertmanager:
-    /// a token, if it needs one.
+    pub url: Option<EndpointUrl>,
+    /// For a webhook: the secrets, each of which signs every request. For PagerDuty: the routing key. For Alertmanager
+    /// and ntfy: a token, if it needs one. For Telegram: the token of the bot. For mail: the password, if it needs one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<Secret>,
     /// For a webhook: the messages that it gets.
@@ -122,13 +137,27 @@ pub struct Endpoint {
     #[serde(default = "default_severity")]
     pub severity: Severity,
     /// For a webhook: messages that are less severe are left out. Clients and configurations give it as `severity`, too.
-    /// It has a key of its own because earlier versions write `severity` into every webhook, without effect. They ignore
-    /// an endpoint with this key, so other nodes send.
+    /// It has a key of its own because every stored webhook has `severity`, without effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub least_severity: Option<Severity>,
     /// For an on-call service: the escalation level from which on it gets an alert, 1 to 3. Default 1: at once.
     #[serde(default = "default_level")]
     pub level: u8,
+    /// For an on-call service: it gets only the alerts of these services, and of their hosts. Default empty: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
+    /// For an on-call service: it gets only the alerts on hosts with these tags, each as `NAME=VALUE`. Default empty: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// For mail: the address of the sender.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// For mail: the addresses of the recipients. For Telegram: one chat.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub to: Vec<String>,
+    /// For an on-call service: whether its pages quote the logged error behind their alert. Default false.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub quote_logs: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -175,6 +204,11 @@ impl Endpoint {
             severity: default_severity(),
             least_severity: None,
             level: default_level(),
+            services: Vec::new(),
+            tags: Vec::new(),
+            from: None,
+            to: Vec::new(),
+            quote_logs: false,
         }
     }
 
@@ -183,31 +217,32 @@ impl Endpoint {
     /// # Errors
     /// The first rule that is not kept.
     pub fn check(&self) -> Result<(), EndpointError> {
-        let kind = self.kind;
-        if self.url.is_none() && kind != Kind::PagerDuty {
-            return Err(EndpointError::NoUrl(kind));
-        }
-        let (least, most) = match kind {
-            Kind::Webhook => (1, MAX_SECRETS),
-            Kind::PagerDuty => (1, 1),
-            Kind::Slack => (0, 0),
-            Kind::Alertmanager => (0, 1),
-        };
-        match self.secrets.len() {
-            count if count < least => return Err(EndpointError::NoSecret(kind)),
-            count if count > most => return Err(EndpointError::TooManySecrets { kind, count, most }),
-            _ => {}
-        }
-        for secret in &self.secrets {
-            match kind {
-                Kind::Webhook => drop(secret.signing_key()?),
-                _ => secret.check_token()?,
-            }
-        }
+        self.check_options()?;
+        self.check_destination()?;
         self.check_selection()
     }
 
-    /// Checks all but the URL and the secrets.
+    /// Checks the route, and that no option belongs to another kind. This needs no secrets.
+    fn check_options(&self) -> Result<(), EndpointError> {
+        let is_mail = self.kind == Kind::Email;
+        require(is_mail || self.from.is_none(), "`from` is only for the kind `email`")?;
+        require(
+            is_mail || self.kind == Kind::Telegram || self.to.is_empty(),
+            "`to` is only for the kinds `email` and `telegram`",
+        )?;
+        require(
+            is_mail || self.mail_server().is_none(),
+            "the URL of a mail server is only for the kind `email`",
+        )?;
+        let route = self.route();
+        match self.kind {
+            Kind::Webhook if !route.is_empty() => Err(EndpointError::OnlyForOnCall),
+            Kind::Webhook if self.quote_logs => Err(EndpointError::QuotesOnlyForOnCall),
+            _ => route.check().map_err(EndpointError::Route),
+        }
+    }
+
+    /// Checks the patterns, the order and the numbers.
     fn check_selection(&self) -> Result<(), EndpointError> {
         if self.kind.is_on_call() {
             if !self.patterns.is_empty() || self.order_by.is_some() {
@@ -225,14 +260,36 @@ impl Endpoint {
         }
     }
 
-    /// The URL of the requests.
-    pub fn target(&self) -> Option<Url> {
-        match (&self.url, self.kind) {
-            (Some(url), Kind::Alertmanager) => Some(url.clone().with_suffix(ALERTMANAGER_PATH)),
-            (Some(url), _) => Some(url.clone()),
-            (None, Kind::PagerDuty) => PAGERDUTY_URL.parse().ok(),
-            (None, _) => None,
+    /// Its `url`, unless that is a mail server.
+    pub fn http_url(&self) -> Option<&Url> {
+        match self.url.as_ref()? {
+            EndpointUrl::Http(url) => Some(url),
+            EndpointUrl::Mail(_) => None,
         }
+    }
+
+    /// Its `url`, if that is a mail server.
+    pub fn mail_server(&self) -> Option<&MailServer> {
+        match self.url.as_ref()? {
+            EndpointUrl::Http(_) => None,
+            EndpointUrl::Mail(server) => Some(server),
+        }
+    }
+
+    /// The part of the URL that may be shown.
+    pub fn address(&self) -> Option<String> {
+        match self.mail_server() {
+            Some(server) => Some(server.to_string()),
+            None => self.target().as_ref().map(Url::origin),
+        }
+    }
+
+    /// The alerts that its `services` and `tags` select.
+    pub fn route(&self) -> Selector {
+        let mut route = Selector::default();
+        route.services.clone_from(&self.services);
+        route.tags.clone_from(&self.tags);
+        route
     }
 
     /// The patterns of each instance.
@@ -267,13 +324,22 @@ impl Endpoint {
 
     /// Removes the secrets from a text of the endpoint.
     pub fn redact(&self, text: &str) -> String {
-        let path = self.url.as_ref().map(Url::path).filter(|path| path.len() > 5);
+        let path = self.http_url().map(Url::path).filter(|path| path.len() > 5);
         // An error page may have only a part of the path, or `&amp;` between its parameters.
         let parts = path.unwrap_or_default().split(['/', '?', '&', '=']);
         let parts = parts.filter(|part| part.len() >= SECRET_PART_BYTES);
         let secrets = self.secrets.iter().map(Secret::expose).chain(path).chain(parts);
+        let secrets = secrets.chain(self.secret_part());
         secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "…"))
     }
+}
+
+fn invalid(words: impl Into<String>) -> EndpointError {
+    EndpointError::Setting(words.into())
+}
+
+fn require(holds: bool, otherwise: &str) -> Result<(), EndpointError> {
+    holds.then_some(()).ok_or_else(|| invalid(otherwise))
 }
 
 /// Why an endpoint is invalid. No message quotes a secret.
@@ -346,9 +412,9 @@ pub enum EndpointError {
     #[error("`level` is {0}, but must be 1, 2 or 3")]
     Level(u8),
     /// A field has the wrong type.
-    #[error("{}", match *.0 {
-        "secrets" => "`secrets` must be a list of texts",
-        _ => "`url` must be a text",
+    #[error("`{}` must be {}", .0, match *.0 {
+        "url" => "a text",
+        _ => "a list of texts",
     })]
     Form(&'static str),
     /// A field is missing, unknown or has the wrong type.
@@ -360,9 +426,9 @@ pub enum EndpointError {
     /// The services or tags of a route are invalid.
     #[error("{0}")]
     Route(String),
-    /// The kind is unknown, or a setting of mail, ntfy, Telegram, Discord or Teams is invalid.
+    /// The kind is unknown, or a setting does not fit the kind.
     #[error("{0}")]
-    Channel(String),
+    Setting(String),
     /// A webhook that asks for quotations.
     #[error("`quote_logs` is for on-call services; a webhook gets logs by a pattern such as `logging/logs:shop:error`")]
     QuotesOnlyForOnCall,

@@ -1,32 +1,30 @@
 //! The tables `endpoints`, as given and as resolved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bellwether_message::Pattern;
-use bellwether_message::views::Selector;
 use serde_json::{Map, Value as Json};
 
 use super::Config;
-use super::definition::{Given, Value, layer, within};
+use super::definition::{Given, Texts, Value, layer, within};
 use super::error::ConfigError;
 use super::origin::Origins;
 use super::secrets::read_secret_lines;
 use crate::endpoint::address::{NetworkError, Networks};
-use crate::endpoint::{Channel, EndpointError, MAX_ENDPOINTS, Routed};
-use crate::endpoint::{Endpoint, EndpointName, EndpointNameError};
+use crate::endpoint::{Endpoint, EndpointError, EndpointName, EndpointNameError, MAX_ENDPOINTS};
 
 layer! {
     /// One endpoint as a layer gave it. `None`: not given.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the texts have lists of the file")]
     pub struct EndpointLayer(ENDPOINT, ENDPOINT_EXAMPLE, EndpointLayer) {}
 
     /// Name of the endpoint, unique: 1 to 40 letters, digits, `_` and `-`. Required.
     name: String = "billing" => name {};
 
     /// What it is: "webhook" for messages; for alerts "email", "ntfy", "telegram", "discord", "teams", "slack",
-    /// "pagerduty" or "alertmanager". Required. "email" also needs the keys `from` and `to`, and "telegram" its chat
-    /// in `to`. With the key `quote_logs = true`, pages quote the logged error behind their alert.
+    /// "pagerduty" or "alertmanager". Required.
     kind: String = "webhook" => kind {};
 
     /// Where requests are sent, https:// or http://; to the internet only https. Default for "pagerduty": its service
@@ -58,16 +56,29 @@ layer! {
 
     /// For alerts: the escalation level from which on it gets one, 1 to 3. With 1 it gets alerts at once.
     level: u64 = 1 => level { range: within(1, 3, "(an escalation level)"), };
+
+    /// For alerts: only those of these services, such as ["db"], and those about their hosts. Default: all.
+    services: Vec<String> = [] => services {};
+
+    /// For alerts: only those on hosts with these tags, such as ["role=db"]. Default: all.
+    tags: Vec<String> = [] => tags {};
+
+    /// For "email": the address of the sender. Required.
+    from: String = "bellwether@example.com" => from {};
+
+    /// For "email": the addresses of the recipients, up to 20. For "telegram": one chat, by its id. Required for both.
+    to: Vec<String> = ["ops@example.com"] => to { texts: Texts::OrNumbers, };
+
+    /// For alerts: whether pages quote the logged error behind their alert, true or false.
+    quote_logs: bool = false => quote_logs {};
 }
 
 /// An endpoint of the configuration, whose secrets are still in their file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointSettings {
     pub(super) given: EndpointLayer,
-    /// The given keys that `EndpointLayer` does not have.
-    pub(super) further: BTreeMap<String, Value>,
     name: EndpointName,
-    routed: Routed,
+    pub(super) endpoint: Endpoint,
 }
 
 /// Why a setting of an endpoint is invalid.
@@ -106,11 +117,7 @@ pub(super) fn endpoint_key(index: usize, key: &str) -> String {
 }
 
 /// Parses the endpoints of a layer.
-pub(super) fn resolve(
-    given: Vec<EndpointLayer>,
-    further: &BTreeMap<String, BTreeMap<String, Value>>,
-    origins: &Origins,
-) -> Result<Vec<EndpointSettings>, ConfigError> {
+pub(super) fn resolve(given: Vec<EndpointLayer>, origins: &Origins) -> Result<Vec<EndpointSettings>, ConfigError> {
     let refuse = |path: &str, problem| ConfigError::Endpoint {
         setting: origins.setting(path),
         problem,
@@ -128,7 +135,6 @@ pub(super) fn resolve(
         }
         let missing = |key| refuse(&element(index), EndpointProblem::Missing { key });
         let name = given.name.as_deref().ok_or_else(|| missing("name"))?;
-        let further = further.get(name).cloned().unwrap_or_default();
         let name: EndpointName = name
             .parse()
             .map_err(|err| refuse(&endpoint_key(index, "name"), EndpointProblem::Name(err)))?;
@@ -146,39 +152,14 @@ pub(super) fn resolve(
                 definition.check(&value, || origins.setting(&endpoint_key(index, definition.key)))?;
             }
         }
-        let routed = Routed::parse(fields(&given, &further)).map_err(|err| refuse(&element(index), err.into()))?;
-        endpoints.push(EndpointSettings {
-            given,
-            further,
-            name,
-            routed,
-        });
+        let endpoint = Endpoint::parse(fields(&given)).map_err(|err| refuse(&element(index), err.into()))?;
+        endpoints.push(EndpointSettings { given, name, endpoint });
     }
     Ok(endpoints)
 }
 
-/// The routes of the endpoints that have one, by name.
-pub(super) fn routes(endpoints: &[EndpointSettings]) -> BTreeMap<String, Selector> {
-    let routed = endpoints.iter().filter(|settings| !settings.routed.route.is_empty());
-    routed
-        .map(|settings| (settings.name.to_string(), settings.routed.route.clone()))
-        .collect()
-}
-
-/// The channels of the endpoints that have one, by name.
-pub(super) fn channels(endpoints: &[EndpointSettings]) -> BTreeMap<String, Channel> {
-    let named = |settings: &EndpointSettings| Some((settings.name.to_string(), settings.routed.channel.clone()?));
-    endpoints.iter().filter_map(named).collect()
-}
-
-/// The names of the endpoints whose pages quote logs.
-pub(super) fn quoting(endpoints: &[EndpointSettings]) -> BTreeSet<String> {
-    let quoting = endpoints.iter().filter(|settings| settings.routed.quotes_logs);
-    quoting.map(|settings| settings.name.to_string()).collect()
-}
-
 /// The fields of the endpoint itself, as in the API.
-fn fields(given: &EndpointLayer, further: &BTreeMap<String, Value>) -> Map<String, Json> {
+fn fields(given: &EndpointLayer) -> Map<String, Json> {
     let keys = given
         .keys()
         .into_iter()
@@ -192,7 +173,6 @@ fn fields(given: &EndpointLayer, further: &BTreeMap<String, Value>) -> Map<Strin
         Value::Decimal(_) | Value::Path(_) => Json::Null,
     };
     keys.filter_map(|key| Some((key.to_owned(), json(given.value(key)?))))
-        .chain(further.iter().map(|(key, value)| (key.clone(), json(value.clone()))))
         .collect()
 }
 
@@ -214,9 +194,9 @@ impl Config {
                 .unwrap_or_default();
             // A line that is not UTF-8 becomes an empty secret, which `check` refuses.
             let lines = secrets.iter().map(|line| std::str::from_utf8(line).unwrap_or_default());
-            let routed = settings.routed.clone().with_secrets(lines).map_err(refuse)?;
-            routed.check().map_err(refuse)?;
-            Ok((settings.name.clone(), routed.endpoint))
+            let endpoint = settings.endpoint.clone().with_secrets(lines).map_err(refuse)?;
+            endpoint.check().map_err(refuse)?;
+            Ok((settings.name.clone(), endpoint))
         });
         endpoints.collect()
     }
@@ -239,7 +219,7 @@ impl Config {
 impl EndpointSettings {
     /// The patterns of its messages.
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Pattern> {
-        self.routed.endpoint.patterns.iter().map(|selection| &selection.pattern)
+        self.endpoint.patterns.iter().map(|selection| &selection.pattern)
     }
 
     /// The file with its secrets.

@@ -73,16 +73,7 @@ const ENDPOINTS: &str = "\
 
 ";
 
-const ROUTE: &str = "\
-# For alerts: only those of these services, such as [\"db\"], and those about their hosts. Default: all.
-#services = []
-
-# For alerts: only those on hosts with these tags, such as [\"role=db\"]. Default: all.
-#tags = []
-
-";
-
-const PARTS: [&str; 18] = [
+const PARTS: [&str; 17] = [
     INTRODUCTION,
     NODE_EXAMPLE,
     INSTANCES,
@@ -98,7 +89,6 @@ const PARTS: [&str; 18] = [
     THRESHOLD_EXAMPLE,
     ENDPOINTS,
     ENDPOINT_EXAMPLE,
-    ROUTE,
     LIMITS_EXAMPLE,
     include_str!("access_example.toml"),
 ];

@@ -3,7 +3,6 @@
 mod hints;
 mod source;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bellwether_message::Topic;
@@ -13,7 +12,6 @@ use self::source::{Entry, Source, tables};
 use super::access::{AccessLayer, PrincipalLayer};
 use super::checks::CHECK;
 use super::definition::{Definition, Form, Given, Texts, Value};
-use super::endpoint::FURTHER_KEYS;
 use super::endpoints::{ENDPOINT, EndpointLayer};
 use super::error::ConfigError;
 use super::instance::INSTANCE;
@@ -105,9 +103,7 @@ impl Layer {
             .iter()
             .filter(|known| ["", table.key].contains(&known.table()));
         let of_table: Vec<_> = of_table.collect();
-        let further_keys: &[&str] = if table.path.starts_with("endpoints[") {
-            &FURTHER_KEYS
-        } else if table.path.starts_with("thresholds[") {
+        let further_keys: &[&str] = if table.path.starts_with("thresholds[") {
             &["labels"]
         } else {
             &[]
@@ -219,12 +215,12 @@ impl Layer {
                 let hint = format!("the resources are {names}, and mount points, as in [resources.\"/srv/data\"]");
                 return Err(source.unknown_key(&entry, hint));
             }
-            if self.integration.resources.contains_key(&name) {
+            if self.resources.contains_key(&name) {
                 return Err(source.unknown_key(&entry, format!("`{name}` has a table already; merge the two")));
             }
             entry.path = format!("resources.{name}");
             let layer = self.take_table(source, &entry, RESOURCE)?;
-            self.integration.resources.insert(name, layer);
+            self.resources.insert(name, layer);
         }
         Ok(())
     }
@@ -251,23 +247,7 @@ impl Layer {
 
     fn take_endpoints(&mut self, source: &Source<'_>, list: &Entry<'_>) -> Result<Vec<EndpointLayer>, ConfigError> {
         self.take_list(source, list, &tables(&list.path), |this, table| {
-            let endpoint: EndpointLayer = this.take_table(source, table, ENDPOINT)?;
-            let mut further = BTreeMap::new();
-            for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
-                let value = match entry.key {
-                    "services" | "tags" => Value::Texts(this.take_texts(source, &entry)?),
-                    "to" if entry.list(TEXTS).is_ok() => Value::Texts(this.take_texts(source, &entry)?),
-                    "to" | "from" => Value::Text(entry.text_as(Texts::OrNumbers)?),
-                    "quote_logs" => Value::Flag(entry.flag()?),
-                    _ => continue,
-                };
-                further.insert(entry.key.to_owned(), value);
-                this.origins.insert(entry.path, entry.origin);
-            }
-            this.integration
-                .of_endpoints
-                .extend(endpoint.name.clone().map(|name| (name, further)));
-            Ok(endpoint)
+            this.take_table(source, table, ENDPOINT)
         })
     }
 

@@ -5,18 +5,16 @@ pub(crate) mod resources;
 pub(crate) mod store_monitoring;
 mod subscription_health;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
-
-use bellwether_message::views::Selector;
 
 pub use self::health_monitoring::HealthMonitoring;
 use self::resources::ResourceLayer;
 pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
 use super::definition::{Bounds, Definition, tables, within};
-use crate::endpoint::{Channel, ProxySettings, Secret};
+use crate::endpoint::{ProxySettings, Secret};
 use crate::thresholds::ThresholdRule;
 
 /// Range of the reporting intervals: a shorter one costs without a benefit, a longer one reports too late.
@@ -240,14 +238,8 @@ pub struct IntegrationSettings {
     pub threshold_labels: BTreeMap<String, BTreeMap<String, String>>,
     /// Tags of this host, such as `role` = `web`: at most 16, with 512 bytes together. Default none.
     pub tags: BTreeMap<String, String>,
-    /// The `services` and `tags` of the on-call services in the configuration, by the name of the endpoint. Default none.
-    pub routes: BTreeMap<String, Selector>,
-    /// The channels of the endpoints in the configuration, by the name of the endpoint.
     #[doc(hidden)]
-    pub channels: BTreeMap<String, Channel>,
-    /// The names of the endpoints in the configuration that have `quote_logs`.
-    #[doc(hidden)]
-    pub quoting_endpoints: BTreeSet<String>,
+    pub routes: BTreeMap<String, bellwether_message::views::Selector>,
     /// The proxy for webhooks and on-call services. Default none.
     pub proxy: ProxySettings,
     /// The URL that a node with an on-call service calls each minute while paging works. Default empty: none.
@@ -280,8 +272,6 @@ impl Default for IntegrationSettings {
             threshold_labels: BTreeMap::new(),
             tags: BTreeMap::new(),
             routes: BTreeMap::new(),
-            channels: BTreeMap::new(),
-            quoting_endpoints: BTreeSet::new(),
             proxy: ProxySettings::default(),
             heartbeat_url: Secret::new(""),
         }

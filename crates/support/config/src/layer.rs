@@ -12,7 +12,7 @@ use super::definition::{Flag, Form, Given, TableLayer, Value, flag, layer, withi
 use super::endpoints::EndpointLayer;
 use super::error::ConfigError;
 use super::instance::{InstanceLayer, instance_key};
-use super::integration::resources::resource_key;
+use super::integration::resources::{ResourceLayer, resource_key};
 use super::integration::store_monitoring::{StoreMonitoring, store_key};
 use super::origin::{Origin, Origins};
 use super::secrets::SecretSource;
@@ -36,11 +36,12 @@ layer! {
     pub struct Layer(NODE, NODE_EXAMPLE, Config) {
         /// Settings of individual instances. The others keep their defaults.
         pub instances: BTreeMap<Instance, InstanceLayer>,
-        /// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy`, and the keys that have no
-        /// field here.
+        /// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy`.
         pub integration: TableLayer,
         /// The tables in `health_monitoring.stores`, by the name of the store. Only a file can contain them.
         pub stores: BTreeMap<String, StoreMonitoring>,
+        /// The tables in `resources`, by the name of a resource or by a mount point. Only a file can contain them.
+        pub resources: BTreeMap<String, ResourceLayer>,
         /// The table `tags`. Only a file can contain it.
         pub tags: BTreeMap<String, String>,
         /// The tables in `checks`, by name. Only a file can contain them.
@@ -250,48 +251,46 @@ layer! {
     /// "info,bellwether_mesh=debug". Errors are always logged, except with "off".
     log: String = "info,chitchat=warn" => log { unset: "the default of the program", };
 
-    [in integration:
-        /// Milliseconds that a stopping node may take beyond `drain_timeout_ms` while a stream that needs it is copied to
-        /// another node, 0 to 3600000. Under systemd, the default is 300000.
-        copy_timeout_ms: u64 = 30000 => copy_timeout { range: within(0, 3_600_000, "milliseconds"), };
+    /// Milliseconds that a stopping node may take beyond `drain_timeout_ms` while a stream that needs it is copied to
+    /// another node, 0 to 3600000. Under systemd, the default is 300000.
+    copy_timeout_ms: u64 = 30000 => copy_timeout { range: within(0, 3_600_000, "milliseconds"), };
 
-        /// Whether this node carries the links of nodes that cannot reach each other over UDP, true or false. It then also
-        /// listens on TCP, at the address and port of `listen`. Set it on two seeds; the other nodes need no setting.
-        carry: bool = false => carries {
-            at_restart: true,
-            flag: flag("carry", "", "Also listen on TCP, and carry the links of nodes behind NAT or without UDP; for seeds"),
-        };
+    /// Whether this node carries the links of nodes that cannot reach each other over UDP, true or false. It then also
+    /// listens on TCP, at the address and port of `listen`. Set it on two seeds; the other nodes need no setting.
+    carry: bool = false => carries {
+        at_restart: true,
+        flag: flag("carry", "", "Also listen on TCP, and carry the links of nodes behind NAT or without UDP; for seeds"),
+    };
 
-        /// Bytes of history in data_dir, copies for other nodes included, 0 to 1099511627776 (1 TiB). It never takes more than
-        /// a tenth of the disk. History has the last seven days of logging, health and lifecycle. One other node has a copy of
-        /// these, and of alerts, audit and security. 0: this node writes, sends and holds no history.
-        history_bytes: u64 = 1073741824 => history_bytes {
-            range: within(0, 1 << 40, "bytes"),
-            at_restart: true,
-        };
+    /// Bytes of history in data_dir, copies for other nodes included, 0 to 1099511627776 (1 TiB). It never takes more than
+    /// a tenth of the disk. History has the last seven days of logging, health and lifecycle. One other node has a copy of
+    /// these, and of alerts, audit and security. 0: this node writes, sends and holds no history.
+    history_bytes: u64 = 1073741824 => history_bytes {
+        range: within(0, 1 << 40, "bytes"),
+        at_restart: true,
+    };
 
-        /// URL at which people on other hosts reach this node, such as "https://web-1.example.com:7443", or "off". The
-        /// node listens at its port, with TLS, and serves only the holders of tokens there. Pages link to it.
-        team_url: String = "off" => team_url {
-            at_restart: true,
-            unset: "off",
-            flag: flag("team-url", "URL", "Also serve the holders of tokens on other hosts at `https://HOST:PORT` [default: off]"),
-        };
+    /// URL at which people on other hosts reach this node, such as "https://web-1.example.com:7443", or "off". The
+    /// node listens at its port, with TLS, and serves only the holders of tokens there. Pages link to it.
+    team_url: String = "off" => team_url {
+        at_restart: true,
+        unset: "off",
+        flag: flag("team-url", "URL", "Also serve the holders of tokens on other hosts at `https://HOST:PORT` [default: off]"),
+    };
 
-        /// TLS certificate chain for `team_url` alone, a PEM file. Default: `tls_certificate`, or else team.pem in
-        /// data_dir, which the node makes.
-        team_certificate: PathBuf = "/etc/bellwether/team.pem" => team_tls { at_restart: true, unset: "none", };
+    /// TLS certificate chain for `team_url` alone, a PEM file. Default: `tls_certificate`, or else team.pem in
+    /// data_dir, which the node makes.
+    team_certificate: PathBuf = "/etc/bellwether/team.pem" => team_tls { at_restart: true, unset: "none", };
 
-        /// Private key of `team_certificate`, a PEM file.
-        team_key: PathBuf = "/etc/bellwether/team.key" => team_tls { at_restart: true, unset: "none", };
+    /// Private key of `team_certificate`, a PEM file.
+    team_key: PathBuf = "/etc/bellwether/team.key" => team_tls { at_restart: true, unset: "none", };
 
-        /// Bytes that the node holds for all its clients together: unread messages and answers, 4194304 to 1099511627776. Beyond
-        /// that, the clients that are furthest behind lose first. Default: a fifth of the node's memory, at most 200 MiB.
-        client_memory_bytes: u64 = 209715200 => client_memory_bytes {
-            range: within(4 << 20, 1 << 40, "bytes"),
-            unset: "a fifth of the memory, at most 200 MiB",
-        };
-    ]
+    /// Bytes that the node holds for all its clients together: unread messages and answers, 4194304 to 1099511627776. Beyond
+    /// that, the clients that are furthest behind lose first. Default: a fifth of the node's memory, at most 200 MiB.
+    client_memory_bytes: u64 = 209715200 => client_memory_bytes {
+        range: within(4 << 20, 1 << 40, "bytes"),
+        unset: "a fifth of the memory, at most 200 MiB",
+    };
 }
 
 impl Layer {
@@ -349,6 +348,9 @@ impl Layer {
         for (store, mut weaker) in weaker.stores {
             self.stores.entry(store).or_default().fill_from(&mut weaker);
         }
+        for (name, mut weaker) in weaker.resources {
+            self.resources.entry(name).or_default().fill_from(&mut weaker);
+        }
         for (name, value) in weaker.tags {
             self.tags.entry(name).or_insert(value);
         }
@@ -360,9 +362,7 @@ impl Layer {
             self.thresholds = weaker.thresholds;
             self.integration.threshold_labels = weaker.integration.threshold_labels;
         }
-        if self.endpoints.is_none() {
-            (self.endpoints, self.integration.of_endpoints) = (weaker.endpoints, weaker.integration.of_endpoints);
-        }
+        self.endpoints = self.endpoints.or(weaker.endpoints);
         self.access = self.access.or(weaker.access);
         self
     }
@@ -395,7 +395,7 @@ impl Layer {
         for (store, layer) in &self.stores {
             keys.extend(layer.keys().into_iter().map(|key| store_key(store, key)));
         }
-        for (name, layer) in &self.integration.resources {
+        for (name, layer) in &self.resources {
             keys.extend(layer.keys().into_iter().map(|key| resource_key(name, key)));
         }
         keys.extend(self.tags.keys().map(|name| format!("tags.{name}")));

@@ -304,19 +304,12 @@ impl Config {
             .integration
             .apply(INTEGRATION, &mut config.integration, |key| origins.setting(key))?;
         config.integration.store_monitoring = layer.stores;
-        config.integration.resources = layer.integration.resources;
+        config.integration.resources = layer.resources;
         config.integration.tags = layer.tags;
         config.checks = checks::resolve(layer.checks, &origins)?;
         config.integration.threshold_labels = layer.integration.threshold_labels;
         thresholds::resolve(&mut config.integration, layer.thresholds.unwrap_or_default(), &origins)?;
-        config.endpoints = endpoints::resolve(
-            layer.endpoints.unwrap_or_default(),
-            &layer.integration.of_endpoints,
-            &origins,
-        )?;
-        config.integration.routes = endpoints::routes(&config.endpoints);
-        config.integration.channels = endpoints::channels(&config.endpoints);
-        config.integration.quoting_endpoints = endpoints::quoting(&config.endpoints);
+        config.endpoints = endpoints::resolve(layer.endpoints.unwrap_or_default(), &origins)?;
         config.access = layer.access.map(|access| access.resolve(&origins)).transpose()?;
         if let Some(source) = layer.secret {
             config.secrets = Secrets::load(&source, &origins.of("secret_file"))?;

@@ -217,9 +217,6 @@ impl Lines<'_> {
             self.push("\n[[endpoints]]");
             let shown = ENDPOINT.iter().filter(|definition| definition.key != "url");
             self.settings(shown, &settings.given, |key| endpoint_key(index, key));
-            for (key, value) in &settings.further {
-                self.table_value(&endpoint_key(index, key), key, &as_toml(value.clone()));
-            }
             if settings.given.url.is_some() {
                 let from = config.origin_comment(&endpoint_key(index, "url"));
                 self.comment(&format!("url: not shown, since it may be secret{from}"));

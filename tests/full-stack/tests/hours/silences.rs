@@ -75,13 +75,16 @@ impl Site {
             let mut config = plain.clone();
             config.integration.alerting.escalate_after = 5 * MINUTE;
             config.integration.tags.insert("role".to_owned(), role(host).to_owned());
-            let routes = &mut config.integration.routes;
-            routes.insert("team".to_owned(), select().tag("role", "db"));
-            routes.extend(self.route_of_duty.clone().map(|route| ("duty".to_owned(), route)));
             self.fleet.node(host).take_over(&plain, &config);
             let fields = json!({"kind": "pagerduty", "url": "http://pager.test", "secrets": ["key"]});
-            let endpoint = Endpoint::from_fields(None, fields.as_object().unwrap().clone()).unwrap();
+            let mut endpoint = Endpoint::from_fields(None, fields.as_object().unwrap().clone()).unwrap();
             let (mut settings, pager) = (Settings::default(), (host - 1) % 2);
+            let routes = [
+                self.route_of_duty.clone().unwrap_or_default(),
+                select().tag("role", "db"),
+            ];
+            endpoint.services.clone_from(&routes[pager].services);
+            endpoint.tags.clone_from(&routes[pager].tags);
             settings
                 .endpoints
                 .insert(["duty", "team"][pager].parse().unwrap(), endpoint);

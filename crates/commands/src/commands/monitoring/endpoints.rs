@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use bellwether::config::read_secret_lines;
 use bellwether_client::Path;
 use bellwether_message::{Severity, Timestamp};
-use bellwether_outside::rules::endpoint::{MailServer, Selection, kind_names};
-use bellwether_outside::rules::{Endpoint, EndpointName, Kind, Secret, Url};
+use bellwether_outside::rules::endpoint::Selection;
+use bellwether_outside::rules::{Endpoint, EndpointName, EndpointUrl, Kind, Secret};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -94,11 +94,11 @@ struct Set {
     #[command(flatten)]
     name: Name,
     /// What it is: `webhook`, `email`, `ntfy`, `telegram`, `discord`, `teams`, `slack`, `pagerduty` or `alertmanager`
-    #[arg(long, value_parser = kind)]
-    kind: Option<String>,
+    #[arg(long)]
+    kind: Option<Kind>,
     /// Where requests are sent, for mail `smtp://HOST`; if it is secret, put it into the file of `--secret-file`
-    #[arg(long, value_name = "URL", value_parser = target)]
-    url: Option<Target>,
+    #[arg(long, value_name = "URL")]
+    url: Option<EndpointUrl>,
     /// Address from which mail is sent
     #[arg(long, value_name = "ADDRESS")]
     from: Option<String>,
@@ -140,50 +140,25 @@ struct Set {
     quote_logs: Option<bool>,
 }
 
-/// The value of `--url`.
-#[derive(Debug, Clone)]
-enum Target {
-    Http(Url),
-    Mail(MailServer),
-}
-
-fn target(text: &str) -> anyhow::Result<Target> {
-    Ok(match text.trim().to_ascii_lowercase().starts_with("smtp") {
-        true => Target::Mail(text.parse()?),
-        false => Target::Http(text.parse()?),
-    })
-}
-
-fn kind(text: &str) -> Result<String, String> {
-    match kind_names().contains(&text) {
-        true => Ok(text.to_owned()),
-        false => Err(format!("write {}", kind_names().join(", "))),
-    }
-}
-
 impl Set {
     /// The fields that are given, as the node takes them.
     fn fields(&self) -> Result<Fields, Failure> {
         let secrets = self.secret_file.as_deref().map(read_secret_lines).transpose();
         let secrets = secrets.map_err(Failure::usage)?.unwrap_or_default();
         let lines = secrets.iter().map(|line| std::str::from_utf8(line).unwrap_or_default());
-        let mut endpoint = Endpoint::new(Kind::Webhook);
-        if let Some(Target::Http(url)) = &self.url {
-            endpoint.url = Some(url.clone());
-        }
-        let url = if let Some(Target::Mail(server)) = &self.url {
-            endpoint.secrets.extend(lines.map(Secret::new));
-            Some(server.to_string())
-        } else {
-            // The URL may be one of the secrets.
-            endpoint = endpoint.with_secrets(lines).map_err(Failure::usage)?;
-            endpoint.url.take().map(String::from)
-        };
+        // The URL may be one of the secrets, except for mail. A change need not name the kind, so `--url` shows that.
+        let mut endpoint = Endpoint::new(match self.url {
+            Some(EndpointUrl::Mail(_)) => Kind::Email,
+            _ => Kind::Webhook,
+        });
+        endpoint.url.clone_from(&self.url);
+        let endpoint = endpoint.with_secrets(lines).map_err(Failure::usage)?;
+        let url = endpoint.url.map(String::from);
         let secrets: Vec<&str> = endpoint.secrets.iter().map(Secret::expose).collect();
         let patterns: Vec<String> = self.patterns.iter().map(Selection::to_string).collect();
         let route = |values: &[String]| (self.reset_route || !values.is_empty()).then(|| json!(values));
         let fields = given([
-            ("kind", self.kind.clone().map(Value::from)),
+            ("kind", self.kind.map(|kind| kind.name().into())),
             ("url", url.map(Value::from)),
             ("from", self.from.clone().map(Value::from)),
             ("to", (!self.to.is_empty()).then(|| json!(self.to))),

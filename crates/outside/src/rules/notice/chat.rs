@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 
 use super::page::{self, Escape};
 use super::{Rate, Request, story};
-use crate::rules::Kind;
-use crate::rules::endpoint::{ChannelKind, Routed};
 use crate::rules::incident::{Event, Notice};
+use crate::rules::{Endpoint, Kind};
 
 /// How one service is sent a message.
 #[derive(Debug)]
@@ -23,7 +22,7 @@ pub(super) struct Row {
     bytes: usize,
     escape: Escape,
     /// Gets the text of the notices.
-    request: fn(&str, &Routed, &[Notice]) -> Request,
+    request: fn(&str, &Endpoint, &[Notice]) -> Request,
     /// Where the JSON of a refusal has the seconds to wait.
     wait_at: Option<&'static str>,
     /// The statuses for a wrong token at a service that bans clients for repeating it.
@@ -91,21 +90,20 @@ const TEAMS: Row = Row {
 
 impl Row {
     /// `None` for mail, and for the kinds that get no text.
-    pub(super) fn of(routed: &Routed) -> Option<&'static Self> {
-        match routed.channel_kind() {
-            Some(ChannelKind::Email) => None,
-            Some(ChannelKind::Ntfy) => Some(&NTFY),
-            Some(ChannelKind::Telegram) => Some(&TELEGRAM),
-            Some(ChannelKind::Discord) => Some(&DISCORD),
-            Some(ChannelKind::Teams) => Some(&TEAMS),
-            None if routed.endpoint.kind != Kind::Slack => None,
-            None if routed.target().is_some_and(|url| url.path().contains("/hooks/")) => Some(&MATTERMOST),
-            None => Some(&SLACK),
+    pub(super) fn of(endpoint: &Endpoint) -> Option<&'static Self> {
+        match endpoint.kind {
+            Kind::Webhook | Kind::PagerDuty | Kind::Alertmanager | Kind::Email => None,
+            Kind::Slack if endpoint.http_url().is_some_and(|url| url.path().contains("/hooks/")) => Some(&MATTERMOST),
+            Kind::Slack => Some(&SLACK),
+            Kind::Ntfy => Some(&NTFY),
+            Kind::Telegram => Some(&TELEGRAM),
+            Kind::Discord => Some(&DISCORD),
+            Kind::Teams => Some(&TEAMS),
         }
     }
 
-    pub(super) fn request(&self, routed: &Routed, notices: &[Notice]) -> Request {
-        (self.request)(&self.text(notices), routed, notices)
+    pub(super) fn request(&self, endpoint: &Endpoint, notices: &[Notice]) -> Request {
+        (self.request)(&self.text(notices), endpoint, notices)
     }
 
     pub(super) fn text(&self, notices: &[Notice]) -> String {
@@ -119,7 +117,7 @@ impl Row {
     }
 }
 
-pub(super) fn slack(text: &str) -> Value {
+fn slack(text: &str) -> Value {
     json!({"text": text, "mrkdwn": false, "parse": "none", "unfurl_links": false, "unfurl_media": false})
 }
 
@@ -132,7 +130,7 @@ fn with_slack_links(text: &str) -> String {
     Vec::from_iter(lines).join("\n")
 }
 
-fn ntfy(text: &str, routed: &Routed, notices: &[Notice]) -> Request {
+fn ntfy(text: &str, endpoint: &Endpoint, notices: &[Notice]) -> Request {
     // From 4 on, a phone rings long. With 2, it stays silent.
     let priority = |notice: &Notice| match notice.incident.severity {
         _ if notice.event != Event::Trigger => 2,
@@ -163,16 +161,16 @@ fn ntfy(text: &str, routed: &Routed, notices: &[Notice]) -> Request {
         headers,
         body: body.into(),
     }
-    .with_token(&routed.endpoint)
+    .with_token(endpoint)
 }
 
-fn telegram(text: &str, routed: &Routed, _: &[Notice]) -> Request {
-    let chat = routed.channel.as_ref().and_then(|channel| channel.to.first());
+fn telegram(text: &str, endpoint: &Endpoint, _: &[Notice]) -> Request {
+    let chat = endpoint.to.first();
     Request::json(&json!({"chat_id": chat, "text": text, "link_preview_options": {"is_disabled": true}}))
 }
 
 /// An Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
-fn teams(text: &str, _: &Routed, _: &[Notice]) -> Request {
+fn teams(text: &str, _: &Endpoint, _: &[Notice]) -> Request {
     let lines = text.split("\n\n").flat_map(|notice| notice.lines().enumerate());
     let blocks = lines.map(|(index, line)| match (index, line.strip_prefix(story::LABEL)) {
         (_, Some(url)) => {

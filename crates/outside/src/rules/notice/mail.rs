@@ -11,7 +11,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::{Rate, page};
-use crate::rules::endpoint::Channel;
+use crate::rules::Endpoint;
 use crate::rules::incident::{Event, Notice, Thread};
 
 /// Exchange Online takes 30 mails in a minute. A few incidents have a thread each; more would have to wait too long for that.
@@ -60,8 +60,8 @@ pub(super) fn begin_threads(notices: &mut [Notice], id: u128) {
 }
 
 /// The headers and the body. `None` if an address is invalid, which the check of the endpoint prevents.
-pub(super) fn message(channel: &Channel, notices: &[Notice], id: u128, now: Timestamp) -> Option<Vec<u8>> {
-    let from: Address = channel.from.as_ref()?.parse().ok()?;
+pub(super) fn message(endpoint: &Endpoint, notices: &[Notice], id: u128, now: Timestamp) -> Option<Vec<u8>> {
+    let from: Address = endpoint.from.as_ref()?.parse().ok()?;
     let in_header = |id: &str| format!("<{id}@{}>", from.domain());
     let mut mail = Message::builder()
         .from(Mailbox::new(Some("Bellwether".to_owned()), from.clone()))
@@ -73,7 +73,7 @@ pub(super) fn message(channel: &Channel, notices: &[Notice], id: u128, now: Time
         .header(ContentType::TEXT_PLAIN)
         // Asks for no notes of absence (RFC 3834).
         .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned()));
-    for to in &channel.to {
+    for to in &endpoint.to {
         mail = mail.to(Mailbox::new(None, to.parse().ok()?));
     }
     let later = notices.iter().filter(|notice| !notice.is_page());

@@ -38,7 +38,7 @@ fn encoded(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use bellwether::alerts::AlertState;
-    use bellwether_config::endpoint::Routed;
+    use bellwether_config::endpoint::Endpoint;
     use bellwether_message::{Severity, Timestamp};
     use serde_json::json;
 
@@ -105,16 +105,16 @@ mod tests {
             (json!({"kind": "teams", "url": url}), format!(r#""url":"{LINK}""#)),
             (json!({"kind": "slack", "url": "https://s.test/hooks/x"}), plain.clone()),
             (json!({"kind": "ntfy", "url": url}), plain.clone()),
-            (json!({"kind": "telegram", "to": "1"}), plain.clone()),
+            (json!({"kind": "telegram", "to": ["1"]}), plain.clone()),
             (json!({"kind": "discord", "url": url}), plain.clone()),
             (
-                json!({"kind": "email", "url": "smtp://m.test", "from": "a@b.test", "to": "c@b.test"}),
+                json!({"kind": "email", "url": "smtp://m.test", "from": "a@b.test", "to": ["c@b.test"]}),
                 plain,
             ),
         ] {
-            let routed: Routed = serde_json::from_value(fields.clone()).unwrap();
-            let notices = with_stories(&vec![long.clone(); Rate::of(&routed).notices], &urls(&["web"]));
-            let request = Request::of(&routed, "lab", &notices, 1, Timestamp::from_millis(0)).unwrap();
+            let endpoint: Endpoint = serde_json::from_value(fields.clone()).unwrap();
+            let notices = with_stories(&vec![long.clone(); Rate::of(&endpoint).notices], &urls(&["web"]));
+            let request = Request::of(&endpoint, "lab", &notices, 1, Timestamp::from_millis(0)).unwrap();
             // A mail is quoted-printable.
             let body = String::from_utf8(request.body)
                 .unwrap()

@@ -26,8 +26,7 @@ macro_rules! definition {
 /// ```
 ///
 /// It creates the struct, the list of definitions, and their part of the example file. A field has the name of its key,
-/// unless `as` gives the key another one. A released struct cannot get further fields, so newer keys follow in
-/// `[in FIELD: ENTRIES]`. Their values are in that field, a `TableLayer`.
+/// unless `as` gives the key another one.
 macro_rules! layer {
     (@key $field:ident) => { stringify!($field) };
     (@key $field:ident $key:literal) => { $key };
@@ -38,10 +37,6 @@ macro_rules! layer {
             $(#[doc = $line:literal])+
             $field:ident $(as $key:literal)?: $given:ty = $value:tt => $($path:ident).+ { $($options:tt)* };
         )+
-        $( [in $table:ident: $(
-            $(#[doc = $newer_line:literal])+
-            $newer:ident: $newer_given:ty = $newer_value:tt => $($newer_path:ident).+ { $($newer_options:tt)* };
-        )+ ] )?
     ) => {
         $(#[$about])*
         pub struct $layer {
@@ -56,30 +51,18 @@ macro_rules! layer {
                 <$given as $crate::definition::Held>::FORM,
                 $type, $($path).+, { $($options)* }
             ),
-        )+ $( $(
-            $crate::definition::definition!(
-                stringify!($newer),
-                <$newer_given as $crate::definition::Held>::FORM,
-                $type, $($newer_path).+, { $($newer_options)* }
-            ),
-        )+ )? ];
+        )+ ];
 
         pub(crate) const $example: &str = concat!( $(
             $("#", $line, "\n",)+
             "#", $crate::definition::layer!(@key $field $($key)?), " = ", stringify!($value), "\n\n",
-        )+ $( $(
-            $("#", $newer_line, "\n",)+
-            "#", stringify!($newer), " = ", stringify!($newer_value), "\n\n",
-        )+ )? );
+        )+ );
 
         impl $crate::definition::Given for $layer {
             fn value(&self, key: &str) -> Option<$crate::definition::Value> {
                 $( if key == $crate::definition::layer!(@key $field $($key)?) {
                     return $crate::definition::Held::value(&self.$field, key);
                 } )+
-                $( if [$(stringify!($newer)),+].contains(&key) {
-                    return self.$table.value(key);
-                } )?
                 None
             }
 
@@ -88,9 +71,6 @@ macro_rules! layer {
                     self.$field = $crate::definition::Held::of(value, key);
                     return;
                 } )+
-                $( if [$(stringify!($newer)),+].contains(&key) {
-                    self.$table.set(key, value);
-                } )?
             }
 
             fn keys(&self) -> Vec<&'static str> {

@@ -6,8 +6,7 @@ use std::str::FromStr;
 use bellwether_message::named;
 use bellwether_text::value::trim;
 
-use super::channel::invalid;
-use super::{EndpointError, Url};
+use super::{EndpointError, Url, invalid};
 
 named! {
     /// How the connection to a mail server is encrypted. The name is the scheme of its URL.

@@ -1,4 +1,4 @@
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::*;
 
@@ -28,6 +28,52 @@ fn the_json_form_is_fixed() {
     for kind in Kind::ALL {
         assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
     }
+}
+
+/// `stored.txt` has pairs of lines: the fields that release 0.9.0 was sent, and the JSON in its data directory afterwards.
+#[test]
+fn each_kind_is_stored_and_shared_as_by_release_0_9() {
+    let mut kinds = std::collections::BTreeSet::new();
+    for pair in include_str!("stored.txt").split("\n\n") {
+        let (given, stored) = pair.trim().split_once('\n').unwrap();
+        let endpoint = parse(serde_json::from_str(given).unwrap()).unwrap();
+        assert_eq!(json!(endpoint), stored.parse::<Value>().unwrap());
+        assert_eq!(serde_json::from_str::<Endpoint>(stored).unwrap(), endpoint);
+        assert_eq!(Endpoint::from_fields(Some(&endpoint), Map::new()).unwrap(), endpoint);
+        kinds.insert(endpoint.kind);
+    }
+    assert_eq!(Vec::from_iter(kinds), Kind::ALL);
+}
+
+#[test]
+fn a_route_is_changed_field_by_field_and_leaves_no_trace() {
+    let changed = |existing: &Endpoint, fields: Value| {
+        Endpoint::from_fields(Some(existing), fields.as_object().unwrap().clone()).unwrap()
+    };
+    let plain = parse(json!({"kind": "pagerduty", "secrets": ["key"]})).unwrap();
+    let routed = changed(&plain, json!({"services": ["db"]}));
+    let routed = changed(&routed, json!({"tags": ["role=db"]}));
+    assert_eq!(routed.route(), Selector::default().service("db").tag("role", "db"));
+    let reset = changed(&routed, json!({"services": null, "tags": []}));
+    assert_eq!(json!(reset), json!(plain));
+}
+
+#[test]
+fn the_fields_that_a_program_sets_are_checked_against_the_kind() {
+    let refusal = |endpoint: &Endpoint| endpoint.check().unwrap_err().to_string();
+    let mut mail = Endpoint::new(Kind::Email);
+    mail.url = Some("https://m.test".parse().unwrap());
+    mail.from = Some("a@b.test".to_owned());
+    mail.to = vec!["c@b.test".to_owned()];
+    assert!(refusal(&mail).contains("mail needs its server"));
+    mail.url = Some("smtp://m.test".parse().unwrap());
+    assert_eq!(mail.check(), Ok(()));
+    mail.tags = vec!["db".to_owned()];
+    assert!(refusal(&mail).contains("NAME=VALUE"));
+    // It must not fall back on the URL of PagerDuty.
+    let mut pager = Endpoint::new(Kind::PagerDuty).with_secrets(["key"]).unwrap();
+    pager.url = mail.url;
+    assert!(refusal(&pager).contains("only for the kind `email`"));
 }
 
 #[test]
@@ -92,7 +138,11 @@ fn an_invalid_endpoint_is_refused_with_what_would_be_right() {
         ("max_requests", json!(0), "from 1 to 64"),
         ("level", json!(4), "1, 2 or 3"),
         ("severity", json!("purple"), "unknown variant `purple`"),
-        ("kind", json!("email"), "unknown variant `email`"),
+        ("kind", json!("mail"), "`mail` is not a kind of endpoint"),
+        ("url", json!("smtp://m.test"), "must begin with `https://`"),
+        ("services", json!("db"), "`services` must be a list of texts"),
+        ("services", json!(["db"]), "are for on-call services"),
+        ("quote_logs", json!(true), "is for on-call services"),
         ("colour", json!("red"), "unknown field `colour`"),
     ] {
         let err = with(field, value);

@@ -77,7 +77,7 @@ fn elsewhere(key: &str) -> Option<String> {
     if is_key(NODE, key) {
         return Some(format!("`{key}` belongs above the first [table] of the file"));
     }
-    if is_table(key) {
+    if is_table(key) || key == "tags" {
         return Some(format!("[{key}] is a top-level table"));
     }
     if is_key(INSTANCE, key) {

@@ -77,10 +77,11 @@ fn urls_are_not_shown_and_all_else_is() {
 fn a_route_is_read_shown_reloaded_and_checked() {
     let (plain, route) = (text(Path::new("/etc")), "services = ['db']\ntags = ['role=db']\n");
     let config = Config::resolve(Layer::default().over(file(&format!("{plain}{route}")).unwrap())).unwrap();
-    assert_eq!(config.integration.routes["chat"].to_string(), "service db, tag role=db");
+    let route_of_chat = |config: &Config| config.endpoints[1].endpoint.route();
+    assert_eq!(route_of_chat(&config).to_string(), "service db, tag role=db");
     assert_eq!(
-        resolve(&config.to_toml()).unwrap().integration.routes,
-        config.integration.routes
+        route_of_chat(&resolve(&config.to_toml()).unwrap()),
+        route_of_chat(&config)
     );
     assert_eq!(resolve(&plain).unwrap().changes(&config).live, ["endpoints"]);
     for (wrong, expected) in [
@@ -98,11 +99,11 @@ fn a_route_is_read_shown_reloaded_and_checked() {
 fn only_an_on_call_service_that_asks_for_it_quotes_logs() {
     let plain = text(Path::new("/etc"));
     let with = |value: &str| resolve(&format!("{plain}quote_logs = {value}"));
-    let quoting = |config: &Config| Vec::from_iter(config.integration.quoting_endpoints.clone());
+    let quoting = |config: &Config| Vec::from_iter(config.endpoints.iter().map(|one| one.endpoint.quote_logs));
     let config = with("true").unwrap();
-    assert_eq!(quoting(&config), ["chat"]);
-    assert_eq!(quoting(&resolve(&config.to_toml()).unwrap()), ["chat"]);
-    assert!(quoting(&with("false").unwrap()).is_empty());
+    assert_eq!(quoting(&config), [false, true]);
+    assert_eq!(quoting(&resolve(&config.to_toml()).unwrap()), [false, true]);
+    assert_eq!(quoting(&with("false").unwrap()), [false, false]);
     assert_eq!(resolve(&plain).unwrap().changes(&config).live, ["endpoints"]);
     assert!(refusal(with("3")).contains("quote_logs"));
     let of_webhook = refusal(resolve(&plain.replace("max_requests = 2", "quote_logs = true")));
@@ -113,7 +114,7 @@ fn only_an_on_call_service_that_asks_for_it_quotes_logs() {
 }
 
 #[test]
-fn the_recipients_of_channels_are_read_shown_and_reloaded() {
+fn the_recipients_of_mail_and_telegram_are_read_shown_and_reloaded() {
     let folder = tempfile::tempdir().unwrap();
     let text = format!(
         "[[endpoints]]\nname = 'mail'\nkind = 'email'\nurl = 'smtp://m.test'\nfrom = 'a@b.test'\nto = ['c@b.test']\n\
@@ -124,8 +125,11 @@ fn the_recipients_of_channels_are_read_shown_and_reloaded() {
     write(folder.path(), "bot", "12:abc\n");
     let config = Config::resolve(Layer::default().over(file(&text).unwrap())).unwrap();
     assert_eq!(config.read_endpoints().unwrap().len(), 2);
-    let shown = resolve(&config.to_toml()).unwrap().integration.channels;
-    assert_eq!([&shown["mail"].to[..], &shown["bot"].to].concat(), ["c@b.test", "-100"]);
+    let shown = resolve(&config.to_toml()).unwrap().endpoints;
+    assert_eq!(
+        [&shown[0].endpoint.to[..], &shown[1].endpoint.to].concat(),
+        ["c@b.test", "-100"]
+    );
     assert_eq!(
         resolve(&text.replace("c@", "d@")).unwrap().changes(&config).live,
         ["endpoints"]

@@ -231,8 +231,7 @@ impl Reloader {
             needs_restart: differing.at_restart,
             unchanged: differing.unchanged,
         };
-        // Routes and secrets first, since they are the only settings that the node may still refuse.
-        self.endpoints.check_routes(&to_apply)?;
+        // Secrets first, since they are the only setting that the node may still refuse.
         self.replace_secrets(&newer, &mut to_apply, &mut reloaded)?;
         self.keys.follow(key_file.filter(|_| !to_apply.secrets.is_empty()));
         self.node.take_over(&self.current, &to_apply);

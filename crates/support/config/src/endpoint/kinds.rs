@@ -1,22 +1,33 @@
-//! Channels: the on-call services that [`Kind`] does not have. Like Slack, they get text for people. `Kind` and [`Endpoint`] cannot
-//! grow, so such a service is an `Endpoint` of the kind `Slack`, with a [`Channel`] beside it.
+//! The kinds of endpoints, and the URL, secrets and recipients that each needs.
+
+use std::str::FromStr;
 
 use bellwether_message::named;
 use bellwether_text::excerpt;
-use bellwether_text::value::trim;
-use serde_json::{Map, Value};
 
-use super::mail::{MailSecurity, MailServer, is_mail_address};
-use super::{Endpoint, EndpointError, Kind, Secret, Url};
+use super::mail::{MailSecurity, is_mail_address};
+use super::{Endpoint, EndpointError, MAX_SECRETS, Secret, Url, invalid, require};
 
+/// Path at which Alertmanager takes alerts.
+const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
+/// The URL of PagerDuty, unless the endpoint has another, such as the URL of the service in the EU.
+const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
 /// Maximum number of recipients of a mail. Each takes a round trip to the server.
 const MAX_RECIPIENTS: usize = 20;
 /// The Bot API, unless the endpoint has another URL.
 const TELEGRAM_URL: &str = "https://api.telegram.org";
 
 named! {
-    /// The kind of a channel.
-    pub enum ChannelKind {
+    /// The kind of an endpoint.
+    pub enum Kind {
+        /// A program that takes messages by the Standard Webhooks specification.
+        Webhook = "webhook",
+        /// PagerDuty, or another service with its Events API v2.
+        PagerDuty = "pagerduty",
+        /// Slack, or another chat with its incoming webhooks.
+        Slack = "slack",
+        /// Alertmanager, by its API v2.
+        Alertmanager = "alertmanager",
         /// A mail server, by SMTP.
         Email = "email",
         /// A topic of an ntfy server.
@@ -30,76 +41,50 @@ named! {
     }
 }
 
-/// The names of all kinds of endpoints.
-pub fn kind_names() -> Vec<&'static str> {
-    [&Kind::ALL.map(Kind::name)[..], &ChannelKind::ALL.map(ChannelKind::name)].concat()
-}
+impl Kind {
+    /// Whether it is sent the alerts of the mesh, and not messages.
+    pub fn is_on_call(self) -> bool {
+        self != Self::Webhook
+    }
 
-/// The settings of a channel for which [`Endpoint`] has no place.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Channel {
-    /// Counts instead of the kind of the `Endpoint`.
-    pub kind: ChannelKind,
-    /// For mail: the field `url`. The `Endpoint` then has none.
-    pub server: Option<MailServer>,
-    /// For mail: the address of the sender.
-    pub from: Option<String>,
-    /// The recipients of mail, or one chat of Telegram.
-    pub to: Vec<String>,
-}
-
-impl Channel {
-    /// Takes the fields of a channel, and leaves those of an [`Endpoint`]. `None` for another kind.
-    pub(super) fn take(fields: &mut Map<String, Value>) -> Result<Option<Self>, EndpointError> {
-        let name = fields.get("kind").and_then(Value::as_str);
-        if let Some(unknown) = name.filter(|name| !kind_names().contains(name)) {
-            let (unknown, known) = (excerpt(unknown), kind_names().join(", "));
-            return Err(invalid(format!("`{unknown}` is not a kind of endpoint; write {known}")));
+    /// Whether it is sent text for people. The other on-call services keep the state of each incident themselves.
+    pub fn gets_text(self) -> bool {
+        match self {
+            Self::Webhook | Self::PagerDuty | Self::Alertmanager => false,
+            Self::Slack | Self::Email | Self::Ntfy | Self::Telegram | Self::Discord | Self::Teams => true,
         }
-        let kind = name.and_then(ChannelKind::from_name);
-        let (is_mail, is_telegram) = (kind == Some(ChannelKind::Email), kind == Some(ChannelKind::Telegram));
-        let from = fields.remove("from").map(|from| text("from", &from)).transpose()?;
-        let to = match fields.remove("to") {
-            None => Vec::new(),
-            Some(Value::Array(all)) => all.iter().map(|one| text("to", one)).collect::<Result<_, _>>()?,
-            Some(one) => vec![text("to", &one)?],
-        };
-        require(is_mail || from.is_none(), "`from` is only for the kind `email`")?;
-        require(
-            is_mail || is_telegram || to.is_empty(),
-            "`to` is only for the kinds `email` and `telegram`",
-        )?;
-        let Some(kind) = kind else { return Ok(None) };
-        fields.insert("kind".to_owned(), Kind::Slack.name().into());
-        let url = if is_mail { fields.remove("url") } else { None };
-        let server = url.map(|url| text("url", &url)?.parse()).transpose()?;
-        Ok(Some(Self { kind, server, from, to }))
     }
+}
 
-    /// Adds the fields that [`take`](Self::take) takes.
-    pub(super) fn put(&self, fields: &mut Map<String, Value>) {
-        fields.insert("kind".to_owned(), self.kind.name().into());
-        fields.extend(
-            self.server
-                .as_ref()
-                .map(|server| ("url".to_owned(), server.to_string().into())),
-        );
-        fields.extend(self.from.clone().map(|from| ("from".to_owned(), from.into())));
-        fields.extend((!self.to.is_empty()).then(|| ("to".to_owned(), self.to.clone().into())));
+impl FromStr for Kind {
+    type Err = EndpointError;
+
+    fn from_str(name: &str) -> Result<Self, EndpointError> {
+        Self::from_name(name).ok_or_else(|| {
+            let known = Self::ALL.map(Self::name).join(", ");
+            invalid(format!("`{}` is not a kind of endpoint; write {known}", excerpt(name)))
+        })
     }
+}
 
-    /// Checks the address, the secrets and the recipients.
-    pub(super) fn check(&self, endpoint: &Endpoint) -> Result<(), EndpointError> {
-        let (kind, secrets) = (self.kind, endpoint.secrets.as_slice());
-        let url = endpoint.url.as_ref().ok_or_else(|| {
+impl Endpoint {
+    /// Checks the URL, the secrets and the recipients.
+    pub(super) fn check_destination(&self) -> Result<(), EndpointError> {
+        let kind = self.kind;
+        let secrets = self.secrets.as_slice();
+        let url = self.http_url().ok_or_else(|| {
             invalid(format!(
                 "this endpoint has no URL, which {kind} needs: give `url`, or a line with it in `secret_file`, with its scheme"
             ))
         });
         match kind {
-            ChannelKind::Email => self.check_mail(secrets),
-            ChannelKind::Ntfy => {
+            Kind::Webhook | Kind::Slack | Kind::Alertmanager if url.is_err() => Err(EndpointError::NoUrl(kind)),
+            Kind::Webhook => self.check_secrets(1, MAX_SECRETS),
+            Kind::PagerDuty => self.check_secrets(1, 1),
+            Kind::Slack => self.check_secrets(0, 0),
+            Kind::Alertmanager => self.check_secrets(0, 1),
+            Kind::Email => self.check_mail(),
+            Kind::Ntfy => {
                 require(
                     topic(url?).is_some(),
                     "the URL of ntfy ends with the topic, up to 64 letters, digits, `_` and `-`: https://ntfy.example.com/TOPIC",
@@ -110,7 +95,7 @@ impl Channel {
                 )?;
                 Ok(secrets.iter().try_for_each(Secret::check_token)?)
             }
-            ChannelKind::Telegram => {
+            Kind::Telegram => {
                 require(
                     matches!(secrets, [token] if bot_key(token).is_some()),
                     "Telegram needs one secret: the token of a bot as BotFather shows it, such as 123456:ABC-def",
@@ -124,9 +109,9 @@ impl Channel {
                     "leave `url` out for Telegram, or give only the address of your own Bot API server",
                 )
             }
-            ChannelKind::Discord | ChannelKind::Teams => {
+            Kind::Discord | Kind::Teams => {
                 url?;
-                require(self.target(endpoint).is_some(), "the URL is too long")?;
+                require(self.target().is_some(), "the URL is too long")?;
                 require(
                     secrets.is_empty(),
                     "the only secret of this kind is the URL of its webhook",
@@ -135,8 +120,24 @@ impl Channel {
         }
     }
 
-    fn check_mail(&self, secrets: &[Secret]) -> Result<(), EndpointError> {
-        let Some(server) = &self.server else {
+    fn check_secrets(&self, least: usize, most: usize) -> Result<(), EndpointError> {
+        let kind = self.kind;
+        match self.secrets.len() {
+            count if count < least => return Err(EndpointError::NoSecret(kind)),
+            count if count > most => return Err(EndpointError::TooManySecrets { kind, count, most }),
+            _ => {}
+        }
+        for secret in &self.secrets {
+            match kind {
+                Kind::Webhook => drop(secret.signing_key()?),
+                _ => secret.check_token()?,
+            }
+        }
+        Ok(())
+    }
+
+    fn check_mail(&self) -> Result<(), EndpointError> {
+        let Some(server) = self.mail_server() else {
             return Err(invalid(
                 "mail needs its server in `url`, such as \"smtp://mail.example.com\"",
             ));
@@ -151,7 +152,7 @@ impl Channel {
                 excerpt(wrong)
             )));
         }
-        match secrets {
+        match self.secrets.as_slice() {
             [] => require(
                 server.user.is_none(),
                 "the URL names a user, whose password must be in `secret_file`",
@@ -170,17 +171,19 @@ impl Channel {
     }
 
     /// The URL of the requests. For mail, it only gives the host, the port, and whether TLS is used.
-    pub(super) fn target(&self, endpoint: &Endpoint) -> Option<Url> {
-        let url = endpoint.url.clone();
+    pub fn target(&self) -> Option<Url> {
+        let url = self.http_url().cloned();
         match self.kind {
-            ChannelKind::Email => Some(self.server.as_ref()?.address.clone()),
-            ChannelKind::Ntfy | ChannelKind::Teams => url,
-            ChannelKind::Telegram => {
-                let method = format!("/bot{}/sendMessage", endpoint.secrets.first()?.expose());
+            Kind::Webhook | Kind::Slack | Kind::Ntfy | Kind::Teams => url,
+            Kind::PagerDuty => url.or_else(|| PAGERDUTY_URL.parse().ok()),
+            Kind::Alertmanager => Some(url?.with_suffix(ALERTMANAGER_PATH)),
+            Kind::Email => Some(self.mail_server()?.address.clone()),
+            Kind::Telegram => {
+                let method = format!("/bot{}/sendMessage", self.secrets.first()?.expose());
                 Some(url.or_else(|| TELEGRAM_URL.parse().ok())?.with_suffix(&method))
             }
             // Without `wait`, Discord also reports success for a message that it does not save.
-            ChannelKind::Discord => {
+            Kind::Discord => {
                 let url = String::from(url?);
                 let (webhook, query) = url.split_once('?').unwrap_or((&url, ""));
                 let others = query
@@ -192,30 +195,13 @@ impl Channel {
         }
     }
 
-    /// A secret that [`Endpoint::redact`] may not find: a short topic, or the rest of a token whose colon is encoded.
-    pub(super) fn secret_part<'a>(&self, endpoint: &'a Endpoint) -> Option<&'a str> {
+    /// A secret that is too short to stand out in a URL, or not quoted whole: a short topic, or the rest of a token whose colon is encoded.
+    pub(super) fn secret_part(&self) -> Option<&str> {
         match self.kind {
-            ChannelKind::Ntfy => topic(endpoint.url.as_ref()?),
-            ChannelKind::Telegram => bot_key(endpoint.secrets.first()?),
-            ChannelKind::Email | ChannelKind::Discord | ChannelKind::Teams => None,
+            Kind::Ntfy => topic(self.http_url()?),
+            Kind::Telegram => bot_key(self.secrets.first()?),
+            _ => None,
         }
-    }
-}
-
-pub(super) fn invalid(words: impl Into<String>) -> EndpointError {
-    EndpointError::Channel(words.into())
-}
-
-fn require(holds: bool, otherwise: &str) -> Result<(), EndpointError> {
-    holds.then_some(()).ok_or_else(|| invalid(otherwise))
-}
-
-/// The id of a chat may be given as a number.
-fn text(key: &str, value: &Value) -> Result<String, EndpointError> {
-    match value {
-        Value::String(text) => Ok(trim(text).to_owned()),
-        Value::Number(number) => Ok(number.to_string()),
-        _ => Err(invalid(format!("`{key}` must be a text"))),
     }
 }
 
@@ -248,16 +234,15 @@ fn is_word(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
-    use crate::endpoint::Routed;
 
-    fn changed(existing: Option<&Routed>, fields: &Value) -> Result<Routed, EndpointError> {
-        Routed::from_fields(existing, fields.as_object().unwrap().clone())
+    fn changed(existing: Option<&Endpoint>, fields: &Value) -> Result<Endpoint, EndpointError> {
+        Endpoint::from_fields(existing, fields.as_object().unwrap().clone())
     }
 
-    fn valid(kind: &str) -> Routed {
+    fn valid(kind: &str) -> Endpoint {
         let mut fields = match kind {
             "email" => {
                 json!({"url": "smtp://m.test", "from": "a@b.test", "to": "c@b.test", "secrets": ["private word"]})
@@ -270,13 +255,10 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_is_stored_in_a_form_that_earlier_releases_do_not_take_for_slack() {
-        for kind in ChannelKind::ALL.map(ChannelKind::name) {
-            let routed = changed(Some(&valid(kind)), &json!({"services": ["db"]})).unwrap();
-            assert_eq!(serde_json::from_value::<Routed>(json!(routed)).unwrap(), routed);
-            assert_eq!(json!(routed)["kind"], kind);
-            assert!(serde_json::from_value::<Endpoint>(json!(valid(kind))).is_err());
-            assert!(!format!("{routed:?} {:?}", routed.address()).contains("private"));
+    fn the_secrets_of_mail_and_chats_are_not_shown() {
+        for kind in ["email", "ntfy", "telegram", "discord", "teams"] {
+            let endpoint = valid(kind);
+            assert!(!format!("{endpoint:?} {:?}", endpoint.address()).contains("private"));
         }
         assert_eq!(
             valid("discord").target().unwrap().path(),
@@ -287,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_channel_is_refused_with_what_would_be_right() {
+    fn invalid_mail_or_an_invalid_chat_is_refused_with_what_would_be_right() {
         for (kind, change, words) in [
             ("email", json!({"kind": "mail"}), "alertmanager, email, ntfy"),
             ("email", json!({"url": null}), "server in `url`"),
