@@ -1,4 +1,6 @@
 //! The text form of timestamps: written in one form of RFC 3339, read in all of them.
+//!
+//! The form that nodes write is on the path of each message, so it is written and read here. jiff reads the others.
 
 use std::cell::Cell;
 use std::fmt;
@@ -87,10 +89,15 @@ impl FromStr for Timestamp {
         if let Some(time) = Self::from_text(text) {
             return Ok(time);
         }
-        let parts = Parts::read(text).ok_or_else(|| TimestampError::Shape { given: excerpt(text) })?;
-        parts
-            .time()
-            .ok_or_else(|| TimestampError::NoSuchTime { given: excerpt(text) })
+        if !is_in_known_form(text) {
+            return Err(TimestampError::Shape { given: excerpt(text) });
+        }
+        let time: jiff::Timestamp = text
+            .parse()
+            .map_err(|_| TimestampError::NoSuchTime { given: excerpt(text) })?;
+        // Before 1970 the fraction is negative, and `as_millisecond` would cut it towards the future.
+        let fraction_ms = time.subsec_nanosecond().div_euclid(1_000_000);
+        Ok(Self(time.as_second() * 1_000 + i64::from(fraction_ms)))
     }
 }
 
@@ -144,60 +151,27 @@ fn days_before(year: i64, month: i64, day: i64) -> i64 {
     years + (153 * month + 2) / 5 + day - 1 - DAYS_BEFORE_YEAR_ZERO
 }
 
-/// The parts of a time in RFC 3339, whose numbers may be out of range.
-struct Parts<'a> {
-    /// Date and time at the offset, as `0000-00-00T00:00:00`.
-    date_and_time: &'a [u8],
-    /// The first three decimals of the second.
-    ms: i64,
-    /// Sign, hours and minutes of the offset.
-    offset: (i64, i64, i64),
-}
-
-impl<'a> Parts<'a> {
-    /// ISO 8601 also has offsets without a colon, as `date +%z` prints them, or without minutes, as PostgreSQL does, and
-    /// a comma before the decimals (`date --iso-8601=ns`).
-    fn read(text: &'a str) -> Option<Self> {
-        let (date_and_time, rest) = text.as_bytes().split_at_checked(19)?;
-        let (decimals, offset) = match rest {
-            [b'.' | b',', rest @ ..] => rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count()),
-            _ => (&b"0"[..], rest),
-        };
-        let (sign, distance) = match offset {
-            [b'Z' | b'z'] => (1, &b"00"[..]),
-            [b'+', distance @ ..] => (1, distance),
-            [b'-', distance @ ..] => (-1, distance),
-            _ => return None,
-        };
-        let is_valid = has_shape(date_and_time, b"0000-00-00T00:00:00")
-            && (1..=9).contains(&decimals.len())
-            && [&b"00:00"[..], b"0000", b"00"]
-                .iter()
-                .any(|shape| has_shape(distance, shape));
-        let digit = |at| decimals.get(at).map_or(0, |digit| i64::from(digit & 15));
-        let minutes = distance.len().saturating_sub(2).max(2);
-        is_valid.then(|| Self {
-            date_and_time,
-            ms: digit(0) * 100 + digit(1) * 10 + digit(2),
-            offset: (sign, pair(distance, 0), pair(distance, minutes)),
-        })
-    }
-
-    /// `None` if there is no such time.
-    fn time(&self) -> Option<Timestamp> {
-        let pair = |at| pair(self.date_and_time, at);
-        let (year, month, day) = (pair(0) * 100 + pair(2), pair(5), pair(8));
-        let days = days_before(year, month, day);
-        let (hour, minute, second) = (pair(11), pair(14), pair(17));
-        let (sign, offset_hours, offset_minutes) = self.offset;
-        let exists = date(days) == (year, month, day)
-            && (hour < 24 && minute < 60 && second <= 60)
-            && (offset_hours <= 25 && offset_minutes < 60);
-        let minutes = (days * 24 + hour) * 60 + minute - sign * (offset_hours * 60 + offset_minutes);
-        // A leap second is read as the second before it.
-        let ms = YEAR_ZERO_MS + minutes * 60_000 + second.min(59) * 1_000 + self.ms;
-        (exists && ms <= LAST_MS).then_some(Timestamp(ms))
-    }
+/// Whether a text has the form of RFC 3339, whatever its numbers are. jiff reads more, such as a time without seconds or
+/// with the name of a zone, which other nodes and consumers would refuse.
+///
+/// Also accepts these forms of ISO 8601: offsets without a colon, as `date +%z` prints them, or without minutes, as
+/// PostgreSQL does, and a comma before the decimals (`date --iso-8601=ns`).
+fn is_in_known_form(text: &str) -> bool {
+    let Some((date_and_time, rest)) = text.as_bytes().split_at_checked(19) else {
+        return false;
+    };
+    let (decimals, offset) = match rest {
+        [b'.' | b',', rest @ ..] => rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count()),
+        _ => (&b"0"[..], rest),
+    };
+    let is_offset = match offset {
+        [b'Z' | b'z'] => true,
+        [b'+' | b'-', distance @ ..] => [&b"00:00"[..], b"0000", b"00"]
+            .iter()
+            .any(|shape| has_shape(distance, shape)),
+        _ => false,
+    };
+    has_shape(date_and_time, b"0000-00-00T00:00:00") && (1..=9).contains(&decimals.len()) && is_offset
 }
 
 /// The number that two digits of `text` form; 0 behind its end.
