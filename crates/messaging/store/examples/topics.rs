@@ -16,6 +16,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bellwether_store::{OsDisk, Row, StreamTopics};
+use procfs_core::FromRead;
+use procfs_core::process::{Stat, Status};
 
 /// Rows after which they are written, as for a stream.
 const WRITTEN_ROWS: usize = 65_536;
@@ -131,20 +133,12 @@ fn next_random(state: &mut u64) -> u64 {
 
 /// CPU time of this process.
 fn cpu_seconds() -> Result<f64, Box<dyn Error>> {
-    let text = fs::read_to_string("/proc/self/stat")?;
-    let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let ticks: u64 = fields
-        .skip(11)
-        .take(2)
-        .filter_map(|ticks| ticks.parse::<u64>().ok())
-        .sum();
-    Ok(ticks as f64 / 100.0)
+    let stat = Stat::from_file("/proc/self/stat")?;
+    Ok((stat.utime + stat.stime) as f64 / 100.0)
 }
 
 /// Memory of this process besides files.
 fn memory_mib() -> Result<u64, Box<dyn Error>> {
-    let text = fs::read_to_string("/proc/self/status")?;
-    let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+    let kib = Status::from_file("/proc/self/status")?.rssanon;
     Ok(kib.ok_or("no `RssAnon` in /proc/self/status")? / 1024)
 }

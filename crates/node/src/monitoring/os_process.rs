@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use procfs_core::FromRead;
+use procfs_core::process::{Stat, StatM};
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -26,8 +28,7 @@ pub struct ProcessFigures {
 impl ProcessFigures {
     /// Reads the current values: two small files and one directory of `/proc`, in some microseconds.
     pub fn now() -> Self {
-        let stat = std::fs::read_to_string("/proc/self/stat").ok();
-        let stat = stat.as_deref();
+        let stat = Stat::from_file("/proc/self/stat").ok();
         Self {
             cpu: read(ClockId::ProcessCPUTime),
             resident_bytes: resident_bytes(),
@@ -36,8 +37,8 @@ impl ProcessFigures {
                 .ok()
                 .map(|entries| (entries.count() as u64).saturating_sub(1)),
             max_open_files: getrlimit(Resource::Nofile).current,
-            threads: stat.and_then(|stat| number(stat, 20)),
-            running: stat.and_then(running),
+            threads: stat.as_ref().and_then(|stat| stat.num_threads.try_into().ok()),
+            running: stat.as_ref().and_then(running),
         }
     }
 }
@@ -48,29 +49,20 @@ fn read(clock: ClockId) -> Duration {
     Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
-/// Returns a field of `/proc/self/stat`, numbered from 1 as in proc(5).
-fn number(stat: &str, field: usize) -> Option<u64> {
-    // The second field, the program's name, may contain spaces and brackets; the third begins after the last bracket.
-    let (_, rest) = stat.rsplit_once(')')?;
-    rest.split_ascii_whitespace().nth(field.checked_sub(3)?)?.parse().ok()
-}
-
 #[cfg(target_os = "linux")]
-fn running(stat: &str) -> Option<Duration> {
-    let ticks = number(stat, 22)?;
-    let milliseconds = ticks.checked_mul(1000)? / rustix::param::clock_ticks_per_second();
+fn running(stat: &Stat) -> Option<Duration> {
+    let milliseconds = stat.starttime.checked_mul(1000)? / rustix::param::clock_ticks_per_second();
     Some(read(ClockId::Boottime).saturating_sub(Duration::from_millis(milliseconds)))
 }
 
 /// Other systems count from other moments.
 #[cfg(not(target_os = "linux"))]
-fn running(_stat: &str) -> Option<Duration> {
+fn running(_stat: &Stat) -> Option<Duration> {
     None
 }
 
 fn resident_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = text.split_ascii_whitespace().nth(1)?.parse().ok()?;
+    let pages = StatM::from_file("/proc/self/statm").ok()?.resident;
     pages.checked_mul(rustix::param::page_size() as u64)
 }
 

@@ -4,10 +4,12 @@
 //! host. A node therefore sends a *probe* of any size back as it came. A probe looks like a QUIC packet of a reserved
 //! version: nodes of earlier versions answer a large one with their list of versions (RFC 9000, section 6).
 
-use std::io;
+use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use procfs_core::FromBufRead;
+use procfs_core::net::{ARPFlags, ArpEntries};
 use quinn::udp::UdpSocketState;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -131,10 +133,10 @@ fn state_of(err: &io::Error) -> PathState {
 
 /// Whether the kernel's ARP table has a complete entry for an address.
 fn is_neighbour(table: &str, ip: IpAddr) -> bool {
-    let ip = ip.to_string();
-    let is_complete =
-        |line: &str| matches!(line.split_whitespace().collect::<Vec<_>>()[..], [at, _, "0x2", ..] if at == ip);
-    table.lines().any(is_complete)
+    // The library refuses a whole table for one odd line, so each line is a table, after an empty line as its heading.
+    let parse = |line: &str| ArpEntries::from_buf_read(b"\n".chain(line.as_bytes())).ok()?.0.pop();
+    let mut entries = table.lines().filter_map(parse);
+    entries.any(|entry| entry.ip_address == ip && entry.flags == ARPFlags::COM)
 }
 
 #[cfg(test)]
@@ -183,6 +185,7 @@ mod tests {
     #[test]
     fn a_neighbour_has_answered_its_arp_request() {
         let table = "IP address  HW type  Flags  HW address  Mask  Device\n\
+                     10.0.0.3    0x30a    0x0                       *  gre0\n\
                      10.0.0.1    0x1      0x2    02:00:00:00:00:01  *  eth0\n\
                      10.0.0.11   0x1      0x0    00:00:00:00:00:00  *  eth0\n";
         let found = [1, 11, 2].map(|host| is_neighbour(table, [10, 0, 0, host].into()));

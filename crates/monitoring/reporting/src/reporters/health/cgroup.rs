@@ -9,6 +9,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
+use procfs_core::{FromRead, ProcessCGroup, ProcessCGroups};
+
 use super::sampler::Size;
 use crate::rules::mounts::Mount;
 
@@ -51,7 +53,7 @@ enum Version {
 impl Cgroups {
     /// Finds the cgroups of this process in `/proc` and `/sys`, which are in the folder `root`.
     pub(super) fn find(root: &Path) -> Self {
-        let cgroups = read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+        let cgroups = ProcessCGroups::from_file(root.join("proc/self/cgroup")).map_or(Vec::new(), |all| all.0);
         let mounts = Mount::all(&std::fs::read(root.join("proc/self/mountinfo")).unwrap_or_default());
         let find = |controller| Hierarchy::find(root, controller, &cgroups, &mounts);
         Self {
@@ -152,23 +154,23 @@ impl Cgroups {
 impl Hierarchy {
     /// Finds the hierarchy of a controller by the contents of `/proc/self/cgroup` and `/proc/self/mountinfo`
     /// (cgroups(7), proc(5)).
-    fn find(root: &Path, controller: &str, cgroups: &str, mounts: &[Mount]) -> Option<Self> {
-        let has = |list: &str| list.split(',').any(|name| name == controller);
-        let mut lines = cgroups.lines().filter_map(|line| {
-            let (_, rest) = line.split_once(':')?;
-            rest.split_once(':')
-        });
-        let first = lines.clone().find(|(controllers, _)| has(controllers));
-        let (version, own) = match first {
-            Some((_, own)) => (Version::One, own),
-            None => (Version::Two, lines.find(|(controllers, _)| controllers.is_empty())?.1),
+    fn find(root: &Path, controller: &str, cgroups: &[ProcessCGroup], mounts: &[Mount]) -> Option<Self> {
+        let has_controller = |cgroup: &&ProcessCGroup| cgroup.controllers.iter().any(|name| name == controller);
+        let (version, cgroup) = match cgroups.iter().find(has_controller) {
+            Some(cgroup) => (Version::One, cgroup),
+            None => (
+                Version::Two,
+                cgroups.iter().find(|cgroup| cgroup.controllers.is_empty())?,
+            ),
         };
         let mount = mounts.iter().find(|mount| match version {
             Version::Two => mount.kind == "cgroup2",
-            Version::One => mount.kind == "cgroup" && has(&mount.options),
+            Version::One => mount.kind == "cgroup" && mount.options.split(',').any(|name| name == controller),
         })?;
         // A container may see only its own part of the hierarchy, with a path that leads out of it.
-        let own = Path::new(own).strip_prefix(&mount.root).unwrap_or(Path::new(""));
+        let own = Path::new(&cgroup.pathname)
+            .strip_prefix(&mount.root)
+            .unwrap_or(Path::new(""));
         let of_process = match own.components().any(|part| part == Component::ParentDir) {
             true => Path::new(""),
             false => own,

@@ -6,6 +6,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
+
 /// Programs that an alert names.
 const NAMED: usize = 3;
 /// A program with a smaller share of what is used is not named. The cause may be one that has ended, or is hidden from the node.
@@ -33,16 +36,8 @@ impl Programs {
     /// `all_percent`, the usage of all programs.
     pub(super) fn busiest(&mut self, all_percent: f64, now: Instant) -> Vec<String> {
         let processes = Vec::from_iter(self.read("stat").filter_map(|(id, stat)| {
-            // The name may have spaces and brackets.
-            let (name, figures) = stat.split_once('(')?.1.rsplit_once(") ")?;
-            let user_and_system = figures.split(' ').skip(11).take(2);
-            Some((
-                id,
-                program(name),
-                user_and_system
-                    .filter_map(|ticks| ticks.parse::<u64>().ok())
-                    .sum::<u64>(),
-            ))
+            let stat = Stat::from_read(stat.as_bytes()).ok()?;
+            Some((id, program(&stat.comm), stat.utime + stat.stime))
         }));
         let times = processes.iter().map(|(id, _, ticks)| (*id, *ticks)).collect();
         let Some((then, before)) = self.before.replace((now, times)) else {
@@ -62,6 +57,7 @@ impl Programs {
     /// The programs with the most resident memory. What the processes of a program may share counts once.
     pub(super) fn largest(&self, used_bytes: u64) -> Vec<String> {
         let mut used = BTreeMap::<String, (u64, u64)>::new();
+        // The library's `Status` ends a name at a colon, and refuses a file that lacks any of many fields not needed here.
         for (_, status) in self.read("status") {
             let field = |name: &str| {
                 status
@@ -132,7 +128,10 @@ mod tests {
             fs::create_dir_all(&process).unwrap();
             fs::write(
                 process.join("stat"),
-                format!("{id} ({name}) S 1 1 1 0 -1 4194560 9 9 0 0 {ticks} {ticks} 7 7 20"),
+                format!(
+                    "{id} ({name}) S 1 1 1 0 -1 4194560 9 9 0 0 {ticks} {ticks} 7 7 20{}",
+                    " 0".repeat(34)
+                ),
             )
             .unwrap();
             let status = format!(

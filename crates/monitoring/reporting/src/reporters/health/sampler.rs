@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bellwether_config::IntegrationSettings;
 use bellwether_lock::Mutex;
+use procfs_core::parse_pressure_record;
 use sysinfo::System;
 
 use super::cgroup::{Cgroups, CpuShare, field, field_in};
@@ -301,9 +302,9 @@ fn usage_of_share(before: (CpuShare, Instant), now: (CpuShare, Instant), host_cp
 
 /// Percent of the last five minutes in which a program waited: `avg300` in the line `some avg10=0.12 … total=0`.
 fn pressure(text: &str) -> Option<f64> {
-    let some = text.lines().find_map(|line| line.strip_prefix("some "))?;
-    let mut fields = some.split(' ');
-    fields.find_map(|field| field.strip_prefix("avg300="))?.parse().ok()
+    // The library's parser of the whole file needs the line `full`, which older kernels do not have for processors.
+    let some = text.lines().find(|line| line.starts_with("some "))?;
+    Some(round_to_hundredths(parse_pressure_record(some).ok()?.avg300.into()))
 }
 
 /// Whether `/proc/meminfo` describes a container, as under LXC.
@@ -446,6 +447,7 @@ mod tests {
     fn pressure_is_that_of_the_last_five_minutes() {
         let text = "some avg10=97.22 avg60=48.46 avg300=24.56 total=7482642461\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=0\n";
         assert_eq!(pressure(text), Some(24.56));
+        assert_eq!(pressure(text.lines().next().unwrap()), Some(24.56));
         assert_eq!(pressure("full avg300=1.00"), None);
     }
 
