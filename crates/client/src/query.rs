@@ -1,7 +1,17 @@
 //! URL paths and queries with encoded parts.
 
-use std::fmt::Write;
 use std::ops::Deref;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// Everything but the unreserved characters of RFC 3986 and `:`, which is allowed in paths and queries, and frequent in
+/// topics.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b':');
 
 /// The path of a URL. Segments are encoded when they are added.
 #[derive(Debug, Clone)]
@@ -83,17 +93,8 @@ impl Deref for Query {
     }
 }
 
-/// Appends `text` percent-encoded (RFC 3986): everything but unreserved characters and `:`, which is allowed in paths
-/// and queries, and frequent in topics.
 fn push_encoded(to: &mut String, text: &str) {
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~:".contains(&byte) {
-            to.push(char::from(byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(to, "%{byte:02X}");
-        }
-    }
+    to.extend(utf8_percent_encode(text, ENCODED));
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use bellwether::Topic;
 use bellwether_text::percent_decoded;
+use percent_encoding::percent_encode_byte;
 
 /// Writes the token of a level of any topic.
 pub(crate) fn write_token(level: &str, out: &mut Vec<u8>) {
@@ -87,11 +88,5 @@ fn is_level(text: &str) -> bool {
 }
 
 fn write_escape(byte: u8, out: &mut Vec<u8>) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    out.push(b'%');
-    out.extend(
-        [byte >> 4, byte & 15]
-            .into_iter()
-            .filter_map(|digit| DIGITS.get(usize::from(digit))),
-    );
+    out.extend_from_slice(percent_encode_byte(byte).as_bytes());
 }

@@ -1,7 +1,8 @@
 //! Addresses that stand for others: `localhost`, a host without a port, IPv4 addresses in the form of IPv6, and subnets.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use ipnet::IpNet;
 
 /// UDP port of a node whose address names none.
 pub const DEFAULT_PORT: u16 = 7400;
@@ -14,42 +15,11 @@ pub fn with_port(text: &str, port: u16) -> String {
     }
 }
 
-/// The addresses that begin with the same bits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Subnet {
-    /// One of the addresses.
-    pub first: IpAddr,
-    /// How many bits are the same.
-    pub bits: u8,
-}
-
-impl Subnet {
-    /// Parses `10.0.0.0/8`, `fd00::/8`, or a single address.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (first, bits) = text
-            .split_once('/')
-            .map_or((text, None), |(first, bits)| (first, Some(bits)));
-        let first: IpAddr = first.parse().ok()?;
-        let most = if first.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(most), |bits| bits.parse().ok().filter(|bits| *bits <= most))?;
-        Some(Self { first, bits })
-    }
-
-    /// Whether the subnet contains an address.
-    pub fn contains(&self, address: IpAddr) -> bool {
-        let same_bits = match (self.first, address) {
-            (IpAddr::V4(first), IpAddr::V4(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
-            (IpAddr::V6(first), IpAddr::V6(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        same_bits >= u32::from(self.bits)
-    }
-}
-
-impl fmt::Display for Subnet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.bits)
-    }
+/// Parses `10.0.0.0/8`, `fd00::/8`, or a single address.
+pub fn parse_subnet(text: &str) -> Option<IpNet> {
+    text.parse()
+        .ok()
+        .or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
 /// The loopback addresses of both families if `text` is `localhost` with a port, otherwise `None`. Resolvers disagree
@@ -94,6 +64,22 @@ mod tests {
             "127.0.0.1:1",
         ] {
             assert_eq!(of_localhost(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_subnet_has_only_addresses_of_its_family_and_no_ambiguous_spelling() {
+        let contains = |subnet, address: &str| {
+            parse_subnet(subnet)
+                .unwrap()
+                .contains(&address.parse::<IpAddr>().unwrap())
+        };
+        assert!(contains("10.1.2.3/8", "10.0.0.1") && contains("10.0.0.1", "10.0.0.1"));
+        assert!(!contains("10.0.0.1", "10.0.0.2"));
+        assert!(!contains("::/0", "10.0.0.1") && !contains("0.0.0.0/0", "::ffff:10.0.0.1"));
+        // Other programs read `010` as octal.
+        for text in ["010.0.0.0/8", "::ffff:010.0.0.0/104", "10.1/16", "0x0a.0.0.0/8"] {
+            assert_eq!(parse_subnet(text), None, "{text}");
         }
     }
 

@@ -5,9 +5,11 @@ mod interfaces;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use ipnet::IpNet;
+
 use self::interfaces::has_local_name;
 pub use self::interfaces::{Interface, for_guests};
-use crate::address::{Subnet, canonical};
+use crate::address::canonical;
 
 /// The address that Debian and Ubuntu give to a host's own name in `/etc/hosts`.
 pub const OWN_HOST_NAME: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
@@ -24,7 +26,7 @@ pub enum Network {
     /// The name of a network interface.
     Interface(String),
     /// A range of addresses.
-    Subnet(Subnet),
+    Subnet(IpNet),
 }
 
 /// An address of this host.
@@ -247,7 +249,7 @@ impl Route {
             IpAddr::V4(_) => NEAR_BITS.0,
             IpAddr::V6(_) => NEAR_BITS.1,
         };
-        !self.from.is_loopback() && Subnet { first: self.from, bits }.contains(self.to.ip())
+        !self.from.is_loopback() && have_same_prefix(self.from, self.to.ip(), bits)
     }
 }
 
@@ -296,7 +298,7 @@ impl HostNetwork {
         let mut candidates = self.candidates();
         candidates.retain(|address| match network {
             Network::Interface(name) => address.interface == *name,
-            Network::Subnet(subnet) => subnet.contains(address.ip),
+            Network::Subnet(subnet) => subnet.contains(&address.ip),
         });
         prefer(&mut candidates, |address| !address.ip.is_loopback());
         prefer(&mut candidates, |address| self.is_source(address.ip));
@@ -400,8 +402,11 @@ fn is_private(ip: IpAddr) -> bool {
 
 /// Whether an address is in the range that carriers and some VPNs use (RFC 6598).
 fn is_shared(ip: IpAddr) -> bool {
-    let (first, bits) = (Ipv4Addr::new(100, 64, 0, 0).into(), SHARED_BITS);
-    Subnet { first, bits }.contains(ip)
+    have_same_prefix(Ipv4Addr::new(100, 64, 0, 0).into(), ip, SHARED_BITS)
+}
+
+fn have_same_prefix(one: IpAddr, other: IpAddr, bits: u8) -> bool {
+    IpNet::new(one, bits).is_ok_and(|subnet| subnet.contains(&other))
 }
 
 impl fmt::Display for Network {

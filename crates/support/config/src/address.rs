@@ -1,9 +1,12 @@
 //! Parsing of addresses. Addresses of sockets are resolved here, addresses of seeds when they are dialed.
 
+mod url_parts;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use bellwether_protocol::address::{DEFAULT_PORT, canonical, of_localhost, with_port};
 
+pub(super) use self::url_parts::UrlParts;
 use super::error::ConfigError;
 use super::origin::Setting;
 

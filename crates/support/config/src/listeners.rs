@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bellwether_protocol::address::{DEFAULT_PORT, of_localhost, with_port};
 use bellwether_text::excerpt;
 
-use super::address::{self, AddressProblem};
+use super::address::{self, AddressProblem, UrlParts};
 use super::definition::{Given, Held, Value};
 use super::error::ConfigError;
 use super::origin::{Origins, Setting};
@@ -233,16 +233,15 @@ fn listener_error(setting: Setting, problem: DoorProblem) -> ConfigError {
 
 /// Whether a text is `SCHEME://HOST[:PORT]`, perhaps with a `/` at its end, as the address bar shows it.
 fn is_origin(text: &str) -> bool {
-    let Some((scheme, authority)) = text.strip_suffix('/').unwrap_or(text).split_once("://") else {
+    let (Some((scheme, _)), Ok(parts)) = (text.split_once("://"), UrlParts::of(text)) else {
         return false;
     };
-    let is_port = |port: &str| !port.starts_with('+') && port.parse::<u16>().is_ok();
-    let with_port = authority.rsplit_once(':').filter(|(_, port)| is_port(port));
-    let host = with_port.map_or(authority, |(host, _)| host);
-    let address = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     // A page that opens a WebSocket has its own origin, not that of the socket.
     let is_of_pages = is_host_name(scheme) && !["ws", "wss", "file"].contains(&scheme);
-    is_of_pages && address.map_or_else(|| is_host_name(host), |address| address.parse::<Ipv6Addr>().is_ok())
+    let has_valid_host = parts.is_ipv6() || is_host_name(&parts.host);
+    let has_valid_port = parts.port.is_none_or(|port| address::port(&port).is_ok());
+    let has_more = parts.path != "/" || text.contains('#');
+    is_of_pages && has_valid_host && has_valid_port && !has_more
 }
 
 pub(super) fn is_host_name(text: &str) -> bool {

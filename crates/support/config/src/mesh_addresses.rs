@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use bellwether_protocol::address::{DEFAULT_PORT, Subnet, of_localhost, with_port};
+use bellwether_protocol::address::{DEFAULT_PORT, of_localhost, parse_subnet, with_port};
 use bellwether_protocol::own_address::{AddressSettings, Choice, Network};
 use bellwether_text::excerpt;
 
@@ -110,7 +110,7 @@ fn network(setting: impl Fn() -> Setting, text: &str) -> Result<Option<(Network,
         let (bits, given) = rest
             .split_once(':')
             .map_or((rest, None), |(bits, port)| (bits, Some(port)));
-        let subnet = Subnet::parse(&format!(
+        let subnet = parse_subnet(&format!(
             "{}/{}",
             first.trim_start_matches('['),
             bits.trim_end_matches(']')

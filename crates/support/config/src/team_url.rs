@@ -6,7 +6,9 @@ use std::str::FromStr;
 
 use bellwether_text::excerpt;
 
+use crate::address::{self, UrlParts};
 use crate::definition::{Held, Value};
+use crate::endpoint::UrlError;
 use crate::listeners::{DoorProblem, is_host_name, on_this_host};
 
 const HTTPS_PORT: u16 = 443;
@@ -34,31 +36,30 @@ impl TeamUrl {
     }
 
     fn parse(text: &str) -> Result<Self, &'static str> {
+        const HAS_MORE: &str = "it has more than a host and a port";
+        const INVALID_HOST: &str = "its host is neither a name nor an IP address";
+
         let text = text.trim().to_ascii_lowercase();
-        let authority = text.strip_prefix("https://").ok_or("it does not begin with https://")?;
-        let authority = authority.strip_suffix('/').unwrap_or(authority);
-        if authority.contains(['/', '?', '#', '@']) {
-            return Err("it has more than a host and a port");
+        if !text.starts_with("https://") {
+            return Err("it does not begin with https://");
         }
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
-            Some((host, port)) => (
-                host,
-                port.parse()
-                    .ok()
-                    .filter(|number| *number != 0 && !port.starts_with('+')),
-            ),
-            None => (authority, Some(HTTPS_PORT)),
-        };
-        let port = port.ok_or("its port is not a number from 1 to 65535")?;
-        let ip = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            Some(inner) => inner.parse().map(IpAddr::V6),
-            None => host.parse().map(IpAddr::V4),
-        };
-        let host = match ip {
+        let parts = UrlParts::of(&text).map_err(|err| match err {
+            UrlError::Credentials => HAS_MORE,
+            _ => INVALID_HOST,
+        })?;
+        if parts.path != "/" || text.contains('#') {
+            return Err(HAS_MORE);
+        }
+        let port = parts.port.as_deref().map_or(Ok(HTTPS_PORT), address::port);
+        let port = port
+            .ok()
+            .filter(|port| *port > 0)
+            .ok_or("its port is not a number from 1 to 65535")?;
+        let host = match parts.host.parse::<IpAddr>() {
             Ok(ip) if ip.is_unspecified() || ip.is_multicast() => return Err("nobody can dial its address"),
             Ok(ip) => ip.to_string(),
-            Err(_) if fits_certificate(host) => host.to_owned(),
-            Err(_) => return Err("its host is neither a name nor an IP address"),
+            Err(_) if fits_certificate(&parts.host) => parts.host,
+            Err(_) => return Err(INVALID_HOST),
         };
         Ok(Self { host, port })
     }

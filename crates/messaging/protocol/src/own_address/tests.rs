@@ -1,4 +1,5 @@
 use super::*;
+use crate::address::parse_subnet;
 
 const TOWARDS_SEEDS: &str = "";
 
@@ -23,7 +24,7 @@ fn host(words: &str) -> HostNetwork {
 }
 
 fn network(text: &str) -> Network {
-    Subnet::parse(text).map_or_else(|| Network::Interface(text.to_owned()), Network::Subnet)
+    parse_subnet(text).map_or_else(|| Network::Interface(text.to_owned()), Network::Subnet)
 }
 
 fn settings(listen: &str, advertise: &str) -> AddressSettings {

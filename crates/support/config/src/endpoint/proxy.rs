@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bellwether_protocol::address::Subnet;
+use bellwether_protocol::address::parse_subnet;
+use percent_encoding::percent_decode_str;
 
 use super::{Secret, Url, UrlError};
 
@@ -62,9 +63,11 @@ impl ProxySettings {
         if !scheme.eq_ignore_ascii_case("http") {
             return Err(ProxyError::Scheme);
         }
+        // A parser of URLs would end the host at a `/`, `?` or `#` that the password has without an escape.
         let (login, address) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let basic = STANDARD.encode([percent_decoded(user), percent_decoded(password)].join(&b':'));
+        let decoded = [user, password].map(|part| Vec::from_iter(percent_decode_str(part)));
+        let basic = STANDARD.encode(decoded.join(&b':'));
         Ok(Some(Proxy {
             url: format!("http://{address}").parse()?,
             authorization: (!login.is_empty()).then(|| Secret::new(&format!("Basic {basic}"))),
@@ -78,8 +81,8 @@ impl ProxySettings {
         let entries = self.except.iter().flat_map(|list| list.split([',', ';', ' ']));
         entries.filter(|entry| !entry.is_empty()).any(|entry| {
             let name = entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['[', ']']);
-            if let Some(subnet) = Subnet::parse(name) {
-                return addresses.iter().any(|address| subnet.contains(*address));
+            if let Some(subnet) = parse_subnet(name) {
+                return addresses.iter().any(|address| subnet.contains(address));
             }
             let domain = name.trim_start_matches('*').trim_matches('.').to_ascii_lowercase();
             name == "*" || host == domain || host.ends_with(&format!(".{domain}"))
@@ -94,20 +97,6 @@ impl Default for ProxySettings {
             except: Vec::new(),
         }
     }
-}
-
-/// A `%` without two hexadecimal digits stands for itself.
-fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escape = part.split_at_checked(2).filter(|(hex, _)| !hex.starts_with('+'));
-        let escape = escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    bytes
 }
 
 #[cfg(test)]

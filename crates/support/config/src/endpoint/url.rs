@@ -6,6 +6,8 @@ use std::str::FromStr;
 use bellwether_text::value::trim;
 use serde::{Deserialize, Serialize};
 
+use crate::address::{self, UrlParts};
+
 /// Longest URL in bytes.
 const MAX_URL_BYTES: usize = 2048;
 
@@ -90,51 +92,27 @@ impl FromStr for Url {
         if !text.bytes().all(is_allowed) {
             return Err(UrlError::Characters);
         }
-        let (scheme, rest) = text.split_once("://").ok_or(UrlError::Scheme)?;
+        let (scheme, _) = text.split_once("://").ok_or(UrlError::Scheme)?;
         let is_tls = match scheme.to_ascii_lowercase().as_str() {
             "https" => true,
             "http" => false,
             _ => return Err(UrlError::Scheme),
         };
-        // The fragment after `#` is not part of a request.
-        let rest = rest.split('#').next().unwrap_or_default();
-        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        if authority.contains('@') {
-            return Err(UrlError::Credentials);
+        let parts = UrlParts::of(text)?;
+        let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+        let is_name = (1..=253).contains(&parts.host.len()) && parts.host.bytes().all(is_of_name);
+        if !is_name && !parts.is_ipv6() {
+            return Err(UrlError::Host);
         }
-        let (host, port) = match authority.strip_prefix('[') {
-            Some(rest) => {
-                let (host, port) = rest.split_once(']').ok_or(UrlError::Host)?;
-                host.parse::<std::net::Ipv6Addr>().map_err(|_| UrlError::Host)?;
-                match port.is_empty() {
-                    true => (host, None),
-                    false => (host, Some(port.strip_prefix(':').ok_or(UrlError::Host)?)),
-                }
-            }
-            None => {
-                let (host, port) = authority
-                    .split_once(':')
-                    .map_or((authority, None), |(host, port)| (host, Some(port)));
-                let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-                if host.is_empty() || host.len() > 253 || !host.bytes().all(is_allowed) {
-                    return Err(UrlError::Host);
-                }
-                (host, port)
-            }
-        };
-        let port = match port {
+        let port = match parts.port.as_deref() {
             None | Some("") => Some(if is_tls { 443 } else { 80 }),
-            Some(port) if port.bytes().all(|byte| byte.is_ascii_digit()) => port.parse().ok(),
-            Some(_) => None,
+            Some(port) => address::port(port).ok(),
         };
         Ok(Self {
             is_tls,
-            host: host.to_ascii_lowercase(),
+            host: parts.host,
             port: port.filter(|port| *port > 0).ok_or(UrlError::Port)?,
-            path: match path.starts_with('/') {
-                true => path.to_owned(),
-                false => format!("/{path}"),
-            },
+            path: parts.path,
         })
     }
 }
@@ -194,6 +172,9 @@ mod tests {
             (" HTTP://10.0.0.1:8080 ", "http://10.0.0.1:8080", "10.0.0.1", 8080, "/"),
             ("http://[::1]:80?x", "http://[::1]", "::1", 80, "/?x"),
             ("https://a_b:443/", "https://a_b", "a_b", 443, "/"),
+            // A browser would rewrite the host, the path and the query.
+            ("http://127.1:/a/../%2e?'", "http://127.1", "127.1", 80, "/a/../%2e?'"),
+            ("http://web.1#a", "http://web.1", "web.1", 80, "/"),
         ] {
             let url: Url = text.parse().unwrap();
             assert_eq!(
@@ -210,6 +191,8 @@ mod tests {
             ("https://[::1/", UrlError::Host),
             ("https://[a]/", UrlError::Host),
             ("https://[::1]a/", UrlError::Host),
+            ("https://[::1]a:80/", UrlError::Host),
+            ("https://a[::1]/", UrlError::Host),
             ("https://a:b@c/", UrlError::Credentials),
             ("https://a:0/", UrlError::Port),
             ("https://a:+1/", UrlError::Port),

@@ -4,9 +4,10 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use bellwether_protocol::address::Subnet;
+use bellwether_protocol::address::parse_subnet;
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
+use ipnet::IpNet;
 
 use super::is_public;
 
@@ -53,7 +54,7 @@ impl Network {
     pub fn contains(&self, address: IpAddr) -> bool {
         match *self {
             Self::Public => is_public(address),
-            Self::Prefix { first, bits } => Subnet { first, bits }.contains(address),
+            Self::Prefix { first, bits } => IpNet::new(first, bits).is_ok_and(|subnet| subnet.contains(&address)),
         }
     }
 }
@@ -75,8 +76,11 @@ impl FromStr for Network {
         if text.eq_ignore_ascii_case(PUBLIC) {
             return Ok(Self::Public);
         }
-        let Subnet { first, bits } = Subnet::parse(text).ok_or_else(|| NetworkError { given: excerpt(text) })?;
-        Ok(Self::Prefix { first, bits })
+        let subnet = parse_subnet(text).ok_or_else(|| NetworkError { given: excerpt(text) })?;
+        Ok(Self::Prefix {
+            first: subnet.addr(),
+            bits: subnet.prefix_len(),
+        })
     }
 }
 

@@ -179,27 +179,26 @@ impl HttpRun<'_> {
 
 /// The URL that a header `Location` in the answer from `base` means.
 fn resolve(base: &Url, location: &str) -> Option<Url> {
-    let (origin, location) = (base.origin(), location.split('#').next()?.replace(' ', "%20"));
-    if location.split(['/', '?']).next()?.contains(':') {
-        return location.parse().ok();
+    if let Ok(absolute) = location.parse() {
+        return Some(absolute);
     }
-    if location.starts_with("//") {
-        return format!("{}{location}", origin.split('/').next()?).parse().ok();
+    // The library rewrites or refuses hosts such as `[0::1]` and `web.1`, but the check knows its own server by the
+    // spelling. So the library gets a placeholder for the host.
+    let placeholder = if base.is_tls() {
+        "https://base.invalid"
+    } else {
+        "http://base.invalid"
+    };
+    let requested = url::Url::parse(&format!("{placeholder}{}", base.path())).ok()?;
+    let target = requested.join(location).ok()?;
+    match target
+        .as_str()
+        .strip_prefix(placeholder)
+        .filter(|path| path.starts_with('/'))
+    {
+        Some(path) => (base.origin() + path).parse().ok(),
+        None => target.as_str().parse().ok(),
     }
-    let (path, query) = location.split_at(location.find('?').unwrap_or(location.len()));
-    let mut levels = Vec::from_iter(base.path().split('?').next()?.split('/').skip(1));
-    if !path.is_empty() {
-        levels.truncate(if path.starts_with('/') { 0 } else { levels.len() - 1 });
-        for level in path.strip_prefix('/').unwrap_or(path).split('/') {
-            match level {
-                "." => {}
-                ".." => _ = levels.pop(),
-                _ => levels.push(level),
-            }
-        }
-        levels.extend(matches!(path.rsplit('/').next(), Some("." | "..")).then_some(""));
-    }
-    format!("{origin}/{}{query}", levels.join("/")).parse().ok()
 }
 
 #[cfg(test)]
@@ -218,8 +217,19 @@ mod tests {
             (".", "http://a/b/"),
             ("../../g", "http://a/g"),
             ("mailto:g", ""),
+            ("//ann@g", ""),
         ] {
             assert_eq!(resolve(&base, location).map(String::from).unwrap_or_default(), expected);
+        }
+    }
+
+    #[test]
+    fn a_redirect_to_the_same_server_keeps_the_spelling_of_its_host() {
+        for origin in ["https://[0::1]:8", "http://web.1", "http://127.1"] {
+            let (base, expected) = (origin.parse().unwrap(), format!("{origin}/g"));
+            for location in ["/g", &expected] {
+                assert_eq!(resolve(&base, location).map(String::from).as_ref(), Some(&expected));
+            }
         }
     }
 }
