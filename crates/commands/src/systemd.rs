@@ -1,7 +1,7 @@
 //! Notifies the service manager about the state of a node (`sd_notify(3)`), with one datagram each time.
 //!
-//! The protocol takes a socket, a few lines of text and one clock, so it is implemented here: the crates for it depend
-//! on `libc` and have unsafe functions for features that are not needed.
+//! The crate `sd_notify` writes the fields, but does not send them: its socket blocks while the manager's queue is full,
+//! and cannot reach an abstract name.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -10,16 +10,16 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use sd_notify::NotifyState::{self, ExtendTimeoutUsec, Ready, Reloading, Status, Stopping, Watchdog};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// Time between two attempts to send a notification that the manager must receive while its queue is full.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Longest status text, in bytes: `systemctl status` shows it on one line.
+/// Longest status field with its name, in bytes: `systemctl status` shows it on one line.
 const MAX_STATUS_BYTES: usize = 500;
 
-/// Time that each notification of a start or stop asks for, so that these may take longer than the manager's timeouts.
-const EXTENSION: Duration = Duration::from_secs(20);
+/// Each notification of a start or stop asks for 20 s more, so that these may take longer than the manager's timeouts.
+const EXTENSION: NotifyState = ExtendTimeoutUsec(20_000_000);
 
 /// Sends notifications to the service manager; does nothing without one. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -63,7 +63,7 @@ impl Systemd {
 
     /// Reports that the node is ready. The manager waits for this, so it is repeated while the manager's queue is full.
     pub(crate) async fn ready(&self, status: &str) {
-        while !self.notify(&format!("READY=1\n{}", status_line(status))) {
+        while !self.notify(&[Ready, Status(&one_line(status))]) {
             sleep(RETRY_INTERVAL).await;
         }
     }
@@ -75,32 +75,26 @@ impl Systemd {
 
     /// Reports why the node is not ready yet, and asks for [`EXTENSION`]. Call it again before that is over.
     pub(crate) fn starting(&self, status: &str) {
-        let usec = EXTENSION.as_micros();
-        self.notify(&format!("EXTEND_TIMEOUT_USEC={usec}\n{}", status_line(status)));
+        self.notify(&[EXTENSION, Status(&one_line(status))]);
     }
 
     /// Updates the status text.
     pub(crate) fn status(&self, status: &str) {
-        self.notify(&status_line(status));
+        self.notify(&[Status(&one_line(status))]);
     }
 
     /// Reports that the node is reloading its configuration. [`ready`](Self::ready) must follow, even if the reload
     /// fails.
     pub(crate) fn reloading(&self) {
-        let now = clock_gettime(ClockId::Monotonic);
-        let usec = i128::from(now.tv_sec) * 1_000_000 + i128::from(now.tv_nsec) / 1_000;
-        self.notify(&format!(
-            "RELOADING=1\nMONOTONIC_USEC={usec}\nSTATUS=reloading the configuration"
-        ));
+        let mut fields = vec![Reloading];
+        fields.extend(NotifyState::monotonic_usec_now());
+        fields.push(Status("reloading the configuration"));
+        self.notify(&fields);
     }
 
     /// Reports that the node is stopping and asks for [`EXTENSION`]. Call it again before that is over.
     pub(crate) fn stopping(&self, status: &str) {
-        let usec = EXTENSION.as_micros();
-        self.notify(&format!(
-            "STOPPING=1\nEXTEND_TIMEOUT_USEC={usec}\n{}",
-            status_line(status)
-        ));
+        self.notify(&[Stopping, EXTENSION, Status(&one_line(status))]);
     }
 
     /// Sends keep-alives forever, twice as often as the manager requires. Run it on the runtime whose stalls it should
@@ -111,13 +105,14 @@ impl Systemd {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.notify("WATCHDOG=1");
+            self.notify(&[Watchdog]);
         }
     }
 
     /// Sends a notification. Returns false only if the manager's queue is full, so that trying again makes sense.
-    fn notify(&self, text: &str) -> bool {
+    fn notify(&self, fields: &[NotifyState]) -> bool {
         let Some(socket) = &self.socket else { return true };
+        let text = Vec::from_iter(fields.iter().map(ToString::to_string)).join("\n");
         let Err(err) = socket.0.send_to_addr(text.as_bytes(), &socket.1) else {
             return true;
         };
@@ -139,14 +134,14 @@ fn address(given: &[u8]) -> std::io::Result<SocketAddr> {
 }
 
 /// Puts the status on one line, up to [`MAX_STATUS_BYTES`]: further lines would be fields of their own in the protocol.
-fn status_line(status: &str) -> String {
-    let mut line = String::from("STATUS=");
+fn one_line(status: &str) -> String {
+    let mut line = String::new();
     for word in status.split_whitespace() {
-        if line.len() + " ".len() + word.len() > MAX_STATUS_BYTES {
+        if "STATUS=".len() + line.len() + " ".len() + word.len() > MAX_STATUS_BYTES {
             line.push('…');
             break;
         }
-        if !line.ends_with('=') {
+        if !line.is_empty() {
             line.push(' ');
         }
         line.push_str(word);
@@ -231,7 +226,7 @@ mod tests {
         let systemd = configured(&[("NOTIFY_SOCKET", path.to_str().unwrap())]);
         // Fill the manager's datagram queue, which is short; further datagrams are lost.
         let mut waiting = 0;
-        while systemd.notify("WATCHDOG=1") {
+        while systemd.notify(&[Watchdog]) {
             waiting += 1;
         }
         let notifying = tokio::spawn(async move { systemd.ready("serves").await });

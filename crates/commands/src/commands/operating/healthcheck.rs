@@ -4,9 +4,7 @@
 //! the name of the loopback interface. Nothing confidential is sent.
 
 use std::fmt::Display;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::os::unix::net::UnixStream;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,21 +12,26 @@ use anyhow::Context;
 use bellwether::Layer;
 use bellwether::config::DEFAULT_HTTP;
 use bellwether_client::NodeAddress;
-use bellwether_http::dangerous_unverified_config;
+use bellwether_http::{Dialler, TlsClient, connect_tcp};
 use bellwether_text::expand_home;
 use clap::Args;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
+use http_body_util::Full;
+use hyper::header::{CONNECTION, HOST};
+use hyper::{Request, StatusCode};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::time::timeout;
 
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::output;
+use crate::runtime::block_on;
 use crate::settings::{Settings, reachable};
 
-/// Longest wait for the connection, and for each part of the answer. Container runtimes usually wait 3 s.
+/// Longest wait for each step: the connection, the TLS handshake, and the answer. Container runtimes usually wait 3 s.
 const TIMEOUT: Duration = Duration::from_secs(2);
-const REQUEST: &[u8] = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-const HEALTHY: &[u8] = b"HTTP/1.1 200 ";
+/// The name that every node accepts in the header `Host`.
+const OWN_HOST: &str = "localhost";
 
 /// Probe whether one node answers, as for a container runtime
 #[derive(Debug, Args)]
@@ -60,16 +63,9 @@ impl Healthcheck {
             None if has_listener => Listener::of(settings)?,
             None => Listener::of(self.settings.with_file_of_service().layer().unwrap_or(settings))?,
         };
-        let answer = match &listener {
-            Listener::Tcp { address, is_tls } => ask_tcp(address, *is_tls),
-            Listener::Unix(path) => UnixStream::connect(path).map_err(Into::into).and_then(|stream| {
-                stream.set_read_timeout(Some(TIMEOUT))?;
-                stream.set_write_timeout(Some(TIMEOUT))?;
-                ask(stream)
-            }),
-        };
         let context = |what: &dyn Display| format!("the node {what} at {listener}");
-        match answer.with_context(|| context(&"does not answer"))? {
+        let answer = async { Ok(listener.ask().await.with_context(|| context(&"does not answer"))?) };
+        match block_on(answer)? == StatusCode::OK {
             true => output::print("ok"),
             false => Err(Failure::new(context(&"is not healthy"))),
         }
@@ -93,6 +89,14 @@ impl Listener {
                 address: settings.http.unwrap_or_else(|| DEFAULT_HTTP.to_string()),
                 is_tls: settings.tls_certificate.is_some(),
             }),
+        }
+    }
+
+    /// Returns the status of `/healthz`.
+    async fn ask(&self) -> anyhow::Result<StatusCode> {
+        match self {
+            Self::Tcp { address, is_tls } => request(connect(address).await?, *is_tls).await,
+            Self::Unix(path) => request(in_time(UnixStream::connect(path)).await??, false).await,
         }
     }
 }
@@ -121,34 +125,38 @@ impl Display for Listener {
     }
 }
 
-fn ask_tcp(address: &str, is_tls: bool) -> anyhow::Result<bool> {
-    let mut result = Err(anyhow::anyhow!("the name has no address"));
-    for address in address.to_socket_addrs()? {
-        let connected = TcpStream::connect_timeout(&reachable(address), TIMEOUT).and_then(|stream| {
-            stream.set_read_timeout(Some(TIMEOUT))?;
-            stream.set_write_timeout(Some(TIMEOUT))?;
-            Ok(stream)
-        });
-        result = match connected {
-            Ok(stream) if is_tls => return ask(StreamOwned::new(tls_connection()?, stream)),
-            Ok(stream) => return ask(stream),
-            Err(err) => Err(err.into()),
-        };
+/// Connects to the first address of a name that accepts.
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    let mut result = Err(io::Error::other("the name has no address"));
+    for address in lookup_host(address).await? {
+        result = in_time(connect_tcp(reachable(address))).await.flatten();
+        if result.is_ok() {
+            break;
+        }
     }
     result
 }
 
-/// Sends the request. Returns whether the node reports that it is healthy.
-fn ask(mut stream: impl Read + Write) -> anyhow::Result<bool> {
-    stream.write_all(REQUEST)?;
-    let mut answer = [0; HEALTHY.len()];
-    stream.read_exact(&mut answer)?;
-    Ok(answer == HEALTHY)
+async fn request(
+    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    is_tls: bool,
+) -> anyhow::Result<StatusCode> {
+    let tls = TlsClient::dangerous_unverified();
+    let dialler = match is_tls {
+        true => Dialler::default().with_tls(&tls, OWN_HOST),
+        false => Dialler::default(),
+    };
+    let mut connection = in_time(dialler.open(socket)).await??;
+    let request = Request::get("/healthz")
+        .header(HOST, OWN_HOST)
+        .header(CONNECTION, "close");
+    in_time(connection.ready()).await??;
+    let response = in_time(connection.send(request.body(Full::default())?)).await?;
+    Ok(response.map_err(|err| err.into_error())?.status())
 }
 
-fn tls_connection() -> anyhow::Result<ClientConnection> {
-    let name = ServerName::try_from("localhost").map_err(io::Error::other)?;
-    Ok(ClientConnection::new(dangerous_unverified_config()?, name)?)
+async fn in_time<T>(step: impl Future<Output = T>) -> io::Result<T> {
+    Ok(timeout(TIMEOUT, step).await?)
 }
 
 #[cfg(test)]
