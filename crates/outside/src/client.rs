@@ -8,7 +8,7 @@ mod tunnel;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bellwether::{Node, Timestamp};
 use bellwether_http::TlsClient;
@@ -294,16 +294,8 @@ fn retry_after(text: &str, now: Timestamp) -> Option<Duration> {
 
 /// Reads a date such as `Wed, 21 Oct 2026 07:28:00 GMT`.
 fn http_date(text: &str) -> Option<Timestamp> {
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let [_, day, month, year, time, "GMT"] = words[..] else {
-        return None;
-    };
-    let month = MONTHS.iter().position(|known| *known == month)? + 1;
-    format!("{year}-{month:02}-{day}T{time}Z").parse().ok()
+    let since_1970 = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some(Timestamp::from_millis(0).after(since_1970))
 }
 
 #[cfg(test)]

@@ -8,10 +8,10 @@ use bellwether::work::{GroupError, GroupName, GroupSettings, Job};
 use bellwether::{Instance, MessageId, Node, Timestamp};
 use bellwether_message::USER;
 use bellwether_message::cloud_event::CloudEvent;
-use bellwether_text::percent_encoded;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -171,8 +171,10 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
 /// Names the user who has published a message. Servers disagree about other bytes than ASCII in a header, and many
 /// decoders take `+` for a blank.
 fn user_header(job: &Job) -> Option<(HeaderName, HeaderValue)> {
+    const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'+');
+
     let user = job.envelope().head().headers().user()?;
-    let encoded = percent_encoded(user, |byte| !b"%+".contains(&byte));
+    let encoded = utf8_percent_encode(user, ENCODED).to_string();
     Some((HeaderName::from_static(USER), encoded.try_into().ok()?))
 }
 

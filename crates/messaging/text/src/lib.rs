@@ -6,7 +6,7 @@
 //! | a text file of limited size | [`read_text`], [`read`] |
 //! | bytes that should be text | [`decode`], [`to_utf8`] |
 //! | text that arrives in pieces | [`Lines`] |
-//! | `%XX` in a text | [`percent_decoded`], [`percent_encoded`] |
+//! | `%XX` in a text | [`percent_decoded`] |
 //! | a payload that may be text or binary | [`marked_text`], [`is_text`] |
 //! | a path that may begin with `~` | [`expand_home`] |
 //! | a line of a secret file | [`secret`] |
@@ -39,4 +39,4 @@ pub use self::file::{read, read_from, read_text};
 pub use self::home::{HomeError, expand_home};
 pub use self::lines::{Line, Lines};
 pub use self::nearest::nearest;
-pub use self::percent::{percent_decoded, percent_encoded};
+pub use self::percent::percent_decoded;

@@ -1,26 +1,15 @@
 //! Percent-encoded text, as in URLs.
 
-/// Writes `%XX` for each byte of a text that is not plain. No byte outside ASCII is, and `%` must not be.
-pub fn percent_encoded(text: &str, is_plain: impl Fn(u8) -> bool) -> String {
-    let of_byte = |byte: u8| match byte.is_ascii() && is_plain(byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(of_byte).collect()
-}
+use percent_encoding::percent_decode;
 
 /// Decodes `%XX` in a text. `None` if a `%` is not followed by two hexadecimal digits, or the result is not UTF-8.
 pub fn percent_decoded(text: &[u8]) -> Option<String> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.iter().copied();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => u8::try_from(digit(bytes.next()?)? * 16 + digit(bytes.next()?)?).ok()?,
-            byte => byte,
-        });
+    // The library would let such a `%` stand for itself.
+    let begins_with_digits = |rest: &[u8]| rest.get(..2).is_some_and(|pair| pair.iter().all(u8::is_ascii_hexdigit));
+    if !text.split(|byte| *byte == b'%').skip(1).all(begins_with_digits) {
+        return None;
     }
-    String::from_utf8(decoded).ok()
+    Some(percent_decode(text).decode_utf8().ok()?.into_owned())
 }
 
 #[cfg(test)]

@@ -14,5 +14,3 @@ pub use self::certified_key::{CertifiedKey, TlsError};
 pub use self::dialler::{DialError, Dialler, HttpConnection, connect_tcp};
 #[cfg(feature = "tls")]
 pub use self::tls_client::TlsClient;
-#[cfg(feature = "tls")]
-pub use self::unverified::dangerous_unverified_config;

@@ -103,7 +103,7 @@ impl TlsClient {
 
     fn make_config(&self, pem: &Pem) -> io::Result<Arc<ClientConfig>> {
         if self.trusts_all {
-            return crate::dangerous_unverified_config();
+            return crate::unverified::dangerous_unverified_config();
         }
         let roots = match &self.ca_file {
             Some(path) => roots_from_file(path, pem)?,

@@ -12,7 +12,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 ///
 /// # Errors
 /// If the build has no version of TLS.
-pub fn dangerous_unverified_config() -> io::Result<Arc<ClientConfig>> {
+pub(crate) fn dangerous_unverified_config() -> io::Result<Arc<ClientConfig>> {
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?

@@ -1,6 +1,7 @@
 //! The link from a page to the story of its host, on the dashboard of a running node.
 
 use bellwether_message::NodeId;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::TEST_KEY;
 use crate::rules::incident::{Incident, Notice};
@@ -32,7 +33,9 @@ fn link(incident: &Incident, urls: &[(NodeId, String)]) -> Option<String> {
 
 /// Also encodes `_` and `~`, so that no service finds markup in a link.
 fn encoded(text: &str) -> String {
-    bellwether_text::percent_encoded(text, |byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
+
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 #[cfg(test)]
