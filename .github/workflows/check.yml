@@ -12,12 +12,37 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  earlier:
-    uses: ./.github/workflows/earlier.yml
+  # Builds the program for the tests of mixed meshes. No older release is built, so the test of the refusal prints `skipped`.
+  last-release:
+    runs-on: ubuntu-24.04
+    # The image of the tests, for the same C library.
+    container: rust:1.95-bookworm
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        id: cache
+        with:
+          path: target/last-release
+          key: last-release-bookworm-${{ hashFiles('scripts/releases.txt', 'scripts/earlier') }}
+      - if: steps.cache.outputs.cache-hit != 'true'
+        run: |
+          program=$(scripts/earlier last)
+          install -D "$program" target/last-release/bellwether
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: last-release
+          path: target/last-release/bellwether
+          if-no-files-found: error
+          retention-days: 7
 
   linux:
     name: ${{ matrix.part }}
-    needs: earlier
+    needs: last-release
     # One job for each part. `quick` is what scripts/test runs without arguments.
     strategy:
       fail-fast: false
@@ -27,11 +52,9 @@ jobs:
     # As root on Debian, scripts/test installs what the tests need, and can cut links between nodes.
     container:
       image: rust:1.95-bookworm
-      options: --privileged
+      # In a cgroup namespace of its own, the container cannot give a new cgroup a limit of memory.
+      options: --privileged --cgroupns=host
     timeout-minutes: 60
-    env:
-      # A test that lacks the program of an earlier release fails.
-      HAS_ALL_RELEASES: 1
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -49,13 +72,12 @@ jobs:
           key: check-${{ matrix.part }}-${{ hashFiles('Cargo.*', '.github/workflows/*', 'scripts/cache', 'scripts/install-*', 'tests/clients/*.txt', 'tests/clients/*.json', 'deploy/checks/*.txt') }}
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          pattern: earlier-*
-          path: target
-      - name: Name the programs of the earlier releases
+          name: last-release
+          path: target/last-release
+      - name: Name the program of the last release
         run: |
-          chmod +x target/earlier-*/bellwether
-          programs=$(scripts/earlier all)
-          echo "BELLWETHER_EARLIER=$programs" >>"$GITHUB_ENV"
+          chmod +x target/last-release/bellwether
+          echo "BELLWETHER_EARLIER=$PWD/target/last-release/bellwether" >>"$GITHUB_ENV"
       - run: scripts/test ${{ matrix.part }}
 
   macos:

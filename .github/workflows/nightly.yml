@@ -8,12 +8,8 @@ permissions:
   contents: read
 
 jobs:
-  earlier:
-    uses: ./.github/workflows/earlier.yml
-
   linux:
     name: ${{ matrix.command }}
-    needs: earlier
     strategy:
       fail-fast: false
       matrix:
@@ -29,19 +25,17 @@ jobs:
           - soak storage
           - soak streams
           - soak pages
-          - soak releases
           - soak properties
           - soak fuzz
     runs-on: ubuntu-24.04
     # As root, the scenarios can cut links between nodes, and `soak memory` can make its cgroups.
     container:
       image: rust:1.95-bookworm
-      options: --privileged
+      # In a cgroup namespace of its own, the container cannot give a new cgroup a limit of memory.
+      options: --privileged --cgroupns=host
     timeout-minutes: 350
     env:
       SOAK_ROUND: ${{ github.run_number }}
-      # A test that lacks the program of an earlier release fails.
-      HAS_ALL_RELEASES: 1
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -61,15 +55,6 @@ jobs:
       - run: cargo nextest --version || cargo install cargo-nextest --locked
       - if: matrix.command == 'soak fuzz'
         run: cargo fuzz --version || cargo install cargo-fuzz --locked
-      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
-        with:
-          pattern: earlier-*
-          path: target
-      - name: Name the programs of the earlier releases
-        run: |
-          chmod +x target/earlier-*/bellwether
-          programs=$(scripts/earlier all)
-          echo "BELLWETHER_EARLIER=$programs" >>"$GITHUB_ENV"
       - run: scripts/cache restore
       - run: scripts/${{ matrix.command }}
       - run: scripts/cache save

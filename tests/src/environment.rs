@@ -1,8 +1,7 @@
-//! Settings of a test in its environment: how long it runs, and whether it may be skipped.
+//! Settings of a test in its environment: how long it runs, whether it may be skipped, and the programs of earlier releases.
 
 use std::env::{split_paths, var_os};
 use std::fmt;
-use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -11,9 +10,8 @@ use crate::program::find_installed;
 /// Variable with the paths of the programs of earlier releases, separated by `:`, the newest last. `scripts/test`
 /// sets it from `BELLWETHER_EARLIER`, a name that the program would refuse as an unknown setting.
 const EARLIER: &str = "EARLIER_RELEASES";
-/// Variable that says that these are the programs of all releases. The workflows set it, so that they skip no test.
-const HAS_ALL: &str = "HAS_ALL_RELEASES";
-const RELEASES: &str = include_str!("../../scripts/releases.txt");
+/// Nodes refuse the releases before this version.
+const OLDEST_ACCEPTED: [u32; 3] = [0, 9, 0];
 
 /// Whether to run the long versions of tests, as `scripts/soak` does.
 pub fn is_soak() -> bool {
@@ -36,43 +34,28 @@ pub fn has_program(name: &str) -> bool {
     is_installed
 }
 
-/// The programs of the earlier releases with these versions, the newest last. A test about nodes that lack a feature ends the
-/// range at the version that has brought it. Without a program, prints that the test is skipped. Where `HAS_ALL_RELEASES`
-/// is set, panics instead, and also if the program of any release in `scripts/releases.txt` is missing.
-pub fn earlier_releases(versions: impl RangeBounds<[u32; 3]>) -> Vec<PathBuf> {
+/// The program of the last release, for tests of mixed meshes. Without one, prints that the test is skipped.
+pub fn last_release() -> Option<PathBuf> {
+    newest_program("the last release", |version| version >= OLDEST_ACCEPTED)
+}
+
+/// The program of a release that is too old to join a mesh. Without one, prints that the test is skipped.
+pub fn refused_release() -> Option<PathBuf> {
+    newest_program("a release that nodes refuse", |version| version < OLDEST_ACCEPTED)
+}
+
+/// Does not fail in CI, as [`skip`] would: the workflows build only the last release, and `.ci/run` builds none.
+fn newest_program(what: &str, is_wanted: impl Fn([u32; 3]) -> bool) -> Option<PathBuf> {
     let paths = var_os(EARLIER).filter(|paths| !paths.is_empty());
-    let mut programs: Vec<PathBuf> = paths.iter().flat_map(split_paths).collect();
-    for file in &programs {
-        assert!(file.is_file(), "{EARLIER}: there is no file {}", file.display());
+    let programs = paths.iter().flat_map(split_paths);
+    let newest = programs.filter(|program| is_wanted(version_of(program))).last();
+    if newest.is_none() {
+        println!("skipped: BELLWETHER_EARLIER does not name the program of {what}");
     }
-    let has_all = var_os(HAS_ALL).is_some_and(|value| !value.is_empty());
-    if has_all {
-        let given = Vec::from_iter(programs.iter().map(|program| version_of(program)));
-        let listed = Vec::from_iter(RELEASES.lines().filter_map(numbers_of));
-        assert_eq!(
-            given, listed,
-            "{HAS_ALL} is set: BELLWETHER_EARLIER must be what `scripts/earlier all` prints"
-        );
-    }
-    programs.retain(|program| versions.contains(&version_of(program)));
-    if programs.is_empty() {
-        assert!(!has_all, "no release has the versions that this test needs");
-        println!("skipped: BELLWETHER_EARLIER names no program of an earlier release that this test needs");
-    }
-    programs
+    newest
 }
 
-/// The oldest and the newest of the [earlier releases](earlier_releases), so that a slow test does not grow with each release.
-/// `scripts/soak` gets them all.
-pub fn sampled_releases(versions: impl RangeBounds<[u32; 3]>) -> Vec<PathBuf> {
-    let mut programs = earlier_releases(versions);
-    if !is_soak() && programs.len() > 2 {
-        programs.drain(1..programs.len() - 1);
-    }
-    programs
-}
-
-/// The three numbers in what `--version` prints, such as `bellwether 0.4.0 (COMMIT TIME)`.
+/// The three numbers in what `--version` prints, such as `bellwether 0.9.0 (COMMIT TIME)`.
 pub fn version_of(program: &Path) -> [u32; 3] {
     let output = Command::new(program).env_clear().arg("--version").output();
     let output = output.unwrap_or_else(|err| panic!("cannot run {}: {err}", program.display()));

@@ -1,6 +1,6 @@
 //! Tests that start real processes. They are one program, since each program compiles parts of the node again.
 
-/// Meshes of mostly three nodes: normal operation, nodes that come and go, and earlier releases.
+/// Meshes of mostly three nodes: normal operation, nodes that come and go, the last release, and stored data.
 // With the attribute, clippy treats the shared code of the tests as test code.
 #[cfg(test)]
 mod processes {
@@ -19,6 +19,7 @@ mod processes {
     mod idle_streams;
     mod jobs;
     mod joining;
+    mod last_release;
     mod locks;
     mod logs;
     mod member_watch;
@@ -38,6 +39,7 @@ mod processes {
     mod services;
     mod silences;
     mod storage;
+    mod stored;
     mod streams;
     mod team;
     mod trends;

@@ -85,6 +85,12 @@ impl NodeCommand {
         self.option("--config", file)
     }
 
+    /// Sets the working directory, from which the relative paths in a configuration file count.
+    pub fn in_folder(mut self, folder: &Path) -> Self {
+        self.command.current_dir(folder);
+        self
+    }
+
     /// Replaces the lab's cluster secret.
     pub fn secret(mut self, secret: &str) -> Self {
         self.command.env("SECRET_KEY_BASE", secret);
@@ -102,12 +108,8 @@ impl NodeCommand {
         self.variable("BELLWETHER_INTEGRATION_ENABLED", "true")
     }
 
-    /// Runs another program, such as that of an earlier release.
-    pub fn program(mut self, program: &Path) -> Self {
-        // A release refuses variables that it does not know.
-        for (name, _) in program::WITHOUT_HOST {
-            self.command.env_remove(name);
-        }
+    /// Runs another program, such as that of the last release.
+    pub fn program(self, program: &Path) -> Self {
         self.run_by(Command::new(program))
     }
 
@@ -132,6 +134,9 @@ impl NodeCommand {
     fn run_by(mut self, mut command: Command) -> Self {
         let planned = self.command.as_std();
         command.args(planned.get_args());
+        if let Some(folder) = planned.get_current_dir() {
+            command.current_dir(folder);
+        }
         for (name, value) in planned.get_envs() {
             match value {
                 Some(value) => command.env(name, value),

@@ -1,10 +1,8 @@
-//! Copies of messages on other nodes, with real processes: crashes, a lost disk, a removed key, and a node of an
-//! earlier release.
+//! Copies of messages on other nodes, with real processes: crashes, a lost disk, and a removed key.
 
 use std::collections::BTreeSet;
 
 use bellwether_tests::deadline::eventually;
-use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::{Item, Lab, NodeCommand, Process, wait_until_linked};
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -131,48 +129,4 @@ async fn messages_signed_with_a_removed_key_are_read_from_the_copy_of_a_node_tha
         })
         .await;
     }
-}
-
-/// Goal: nodes of an earlier release are left out, and copies work without them.
-#[tokio::test]
-async fn a_node_of_an_earlier_release_keeps_no_copies() {
-    // Two releases have the version 0.1.0. The second has brought copies, and this command.
-    let knows_no_copies = |program: &std::path::PathBuf| {
-        let help = std::process::Command::new(program)
-            .env_clear()
-            .args(["store", "--help"])
-            .output();
-        !help.expect("the program runs").status.success()
-    };
-    let Some(earlier) = earlier_releases(..[0, 2, 0]).into_iter().find(knows_no_copies) else {
-        return;
-    };
-    let lab = Lab::default();
-    let b = with_copies(lab.node("b"), 1).start().await;
-    let c = with_copies(lab.node("c"), 1).seed(b.mesh()).start().await;
-    // It would be the first choice for the messages of c.
-    let mut a = lab.node("a").program(&earlier).seed(b.mesh()).start().await;
-    let mut nodes = [b, c];
-    wait_until_linked(&[&a, &nodes[0], &nodes[1]]).await;
-    is_copied(&nodes[1]).await;
-    let mut client = nodes[1].client().await;
-    let id = client.publish_to(PUBLISH, "x").await;
-    eventually("the log names the earlier release", async || {
-        nodes[0].log().text().contains("keeps no copies")
-    })
-    .await;
-    nodes[1].kill().await;
-    eventually("c is down", async || {
-        nodes[0].member("c").await.is_some_and(|member| !member.is_linked())
-    })
-    .await;
-    let (ids, incomplete) = replay(&nodes[0]).await;
-    assert!(ids.contains(&id), "{ids:?}");
-    assert_eq!(incomplete, Value::from(vec!["c"]), "it may have had more");
-    // Otherwise its stop would wait for c, and fail.
-    eventually("a has found c down, too", async || {
-        a.member("c").await.is_some_and(|member| member.state == "down")
-    })
-    .await;
-    assert_eq!(a.terminate().await, 0);
 }

@@ -3,8 +3,7 @@
 use std::fs;
 
 use bellwether_tests::deadline::{eventually, patiently};
-use bellwether_tests::environment::sampled_releases;
-use bellwether_tests::{Lab, Process, WebhookReceiver, wait_until_linked};
+use bellwether_tests::{Lab, WebhookReceiver};
 use hyper::StatusCode;
 use serde_json::Value;
 
@@ -139,47 +138,6 @@ async fn a_webhook_with_a_severity_gets_no_receipts_of_pages() {
     .await
     .expect(0, &[]);
     assert_eq!(first_recipient(&urgent).await, "ann");
-}
-
-#[tokio::test]
-async fn a_release_without_channels_keeps_one_and_passes_it_on_but_does_not_send_to_it() {
-    for earlier in sampled_releases([0, 2, 0]..=[0, 5, 0]) {
-        let (lab, receiver) = (Lab::default(), WebhookReceiver::start().await);
-        let config = lab.write("bellwether.toml", "endpoint_networks = ['127.0.0.0/8']");
-        let node = |name| lab.node(name).config(&config).with_integration();
-        let mut old = node("old").program(&earlier).start().await;
-        let mut first = node("first").seed(old.mesh()).start().await;
-        wait_until_linked(&[&old, &first]).await;
-        for kind in ["discord", "slack"] {
-            first
-                .ask(&format!(
-                    "endpoints set {kind} --kind {kind} --url {}",
-                    receiver.url("/")
-                ))
-                .await;
-        }
-        let lists = async |at: &Process, endpoint: &str, sender: &str| {
-            let view = at.client().await.get(&format!("/v1/endpoints/{endpoint}")).await.json();
-            view["nodes"]
-                .as_array()
-                .is_some_and(|nodes| nodes.contains(&sender.into()))
-        };
-        patiently("the old node has the later record", async || {
-            lists(&first, "slack", "old").await
-        })
-        .await;
-        assert!(!lists(&first, "discord", "old").await);
-        first.terminate().await;
-        old.terminate().await;
-
-        let old = node("old").program(&earlier).start().await;
-        let second = node("second").seed(old.mesh()).start().await;
-        patiently("it passes the channel on", async || {
-            lists(&second, "discord", "second").await
-        })
-        .await;
-        assert_eq!(second.ask("endpoints show discord").await["sender"], "second");
-    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Hosts that are retired, forgotten and stopped, with default settings on five nodes of which one is down.
 
 use bellwether_tests::deadline::eventually;
-use bellwether_tests::environment::sampled_releases;
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::{Finished, shell};
 use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::{Value, json};
@@ -257,30 +257,29 @@ async fn a_host_whose_loss_no_node_has_noted_is_down_until_it_is_forgotten() {
 
 #[tokio::test]
 async fn beside_earlier_releases_a_new_host_tells_a_lost_member_from_a_stopped_one() {
-    for earlier in sampled_releases(..) {
-        let lab = Lab::default();
-        // The first by name, and so the registrar if its release has one.
-        let mut a = lab.node("a").program(&earlier).start().await;
-        let mut b = lab.node("b").listen(lab.free_address()).seed(a.mesh()).start().await;
-        let mut c = lab.node("c").program(&earlier).seed(b.mesh()).start().await;
-        let mut d = lab.node("d").seed(b.mesh()).start().await;
-        wait_until_linked(&[&a, &b, &c, &d]).await;
-        assert_eq!(c.terminate().await, 0);
-        let is_stored = |key: &str| {
-            let files = std::fs::read_dir(lab.folder().join("b/notices")).into_iter().flatten();
-            let mut contents = files.filter_map(|file| std::fs::read(file.ok()?.path()).ok());
-            contents.any(|content| String::from_utf8_lossy(&content).contains(key))
-        };
-        eventually("b has stored both", async || {
-            is_stored("host/d") && is_stored("member/c")
-        })
-        .await;
-        for node in [&mut d, &mut b, &mut a] {
-            node.kill().await;
-        }
-        let b = lab.node("b").listen(b.mesh()).start().await;
-        let new = lab.node("new").seed(b.mesh()).start().await;
-        eventually("the new host misses d", async || state_of(&new, "d").await == "down").await;
-        assert_eq!(state_of(&new, "c").await, "stopped", "{}", earlier.display());
+    let Some(earlier) = last_release() else { return };
+    let lab = Lab::default();
+    // The first by name, and so the registrar.
+    let mut a = lab.node("a").program(&earlier).start().await;
+    let mut b = lab.node("b").listen(lab.free_address()).seed(a.mesh()).start().await;
+    let mut c = lab.node("c").program(&earlier).seed(b.mesh()).start().await;
+    let mut d = lab.node("d").seed(b.mesh()).start().await;
+    wait_until_linked(&[&a, &b, &c, &d]).await;
+    assert_eq!(c.terminate().await, 0);
+    let is_stored = |key: &str| {
+        let files = std::fs::read_dir(lab.folder().join("b/notices")).into_iter().flatten();
+        let mut contents = files.filter_map(|file| std::fs::read(file.ok()?.path()).ok());
+        contents.any(|content| String::from_utf8_lossy(&content).contains(key))
+    };
+    eventually("b has stored both", async || {
+        is_stored("host/d") && is_stored("member/c")
+    })
+    .await;
+    for node in [&mut d, &mut b, &mut a] {
+        node.kill().await;
     }
+    let b = lab.node("b").listen(b.mesh()).start().await;
+    let new = lab.node("new").seed(b.mesh()).start().await;
+    eventually("the new host misses d", async || state_of(&new, "d").await == "down").await;
+    assert_eq!(state_of(&new, "c").await, "stopped");
 }

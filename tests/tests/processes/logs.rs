@@ -1,11 +1,11 @@
-//! `bellwether logs` in a mesh of processes: with hosts that have died, other zones, earlier releases, and permissions.
+//! `bellwether logs` in a mesh of processes: with hosts that have died, other zones, the last release, and permissions.
 
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use bellwether_tests::deadline::{eventually, soon, until};
-use bellwether_tests::environment::earlier_releases;
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::{Finished, bellwether, find_built, spawn};
 use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::{Value, json};
@@ -220,22 +220,6 @@ async fn packed_history_is_searched_and_read_from_the_disk_of_a_dead_host() {
     store("export logging --history").await.expect(1, &["cannot be read"]);
 }
 
-#[tokio::test]
-async fn the_history_of_0_5_is_packed_and_that_release_starts_beside_packed_files() {
-    for earlier in earlier_releases([0, 5, 0]..[0, 6, 0]) {
-        let lab = Lab::default();
-        for (lines, expected) in [(0..200, "a 77, a 177"), (277..278, "a 77, a 177, a 277")] {
-            let mut old = lab.node("a").program(&earlier).start().await;
-            log(&old, lines).await;
-            assert_eq!(old.terminate().await, 0);
-            let mut new = lab.node("a").start().await;
-            until("the file is packed", || is_packed(&lab, "a")).await;
-            finds(&new, "-g 77", expected).await;
-            assert_eq!(new.terminate().await, 0);
-        }
-    }
-}
-
 /// Lines with a level, in all combinations of what loggers write before it. Each ends with its number.
 fn generated_formats() -> Vec<String> {
     const TIMES: &str = "|2027-01-05 09:12:01,402 |[2027-01-05T09:12:01Z] |09:12:01 |2027-01-05T09:12:01Z web shop[7]: |\
@@ -255,7 +239,8 @@ fn generated_formats() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_line_that_an_earlier_release_reads_as_an_error_is_still_an_error() {
+async fn a_line_that_the_last_release_reads_as_an_error_is_still_an_error() {
+    let Some(earlier) = last_release() else { return };
     let (lab, lines) = (Lab::default(), generated_formats());
     let file = lab.write("lines", &lines.join("\n"));
     let errors_of = async |name: &str, program: &Path| {
@@ -273,30 +258,10 @@ async fn a_line_that_an_earlier_release_reads_as_an_error_is_still_an_error() {
     };
     let errors = errors_of("new", &find_built("bellwether")).await;
     assert!(errors.len() > lines.len() * 3 / 4, "{}", errors.len());
-    for (number, earlier) in earlier_releases([0, 6, 0]..).iter().enumerate() {
-        let mut lost = errors_of(&format!("old{number}"), earlier).await;
-        assert_eq!(lost.first(), Some(&0), "each release reads the plainest line");
-        lost.retain(|number| !errors.contains(number));
-        assert_eq!(Vec::from_iter(lost.iter().map(|number| &*lines[*number])), [""; 0]);
-    }
-}
-
-#[tokio::test]
-async fn nodes_that_cannot_filter_give_the_same_lines() {
-    for earlier in earlier_releases(..[0, 5, 0]) {
-        let lab = Lab::default();
-        let old = lab.node("old").program(&earlier).start().await;
-        let new = lab.node("new").seed(old.mesh()).start().await;
-        wait_until_linked(&[&old, &new]).await;
-        for line in ["ERROR one", "ERROR two", "ERROR three", "INFO four"] {
-            old.client().await.publish("logging", "app", line).await;
-        }
-        finds(&new, "-p err -n 2", "ERROR two, ERROR three").await;
-        finds(&new, "--host old -g one", "ERROR one").await;
-        let tail = old.run("tail logging --origin old --since 1h --count 1").await;
-        assert!(tail.stdout.contains("ERROR one"), "{tail:?}");
-        old.run("logs").await.expect(1, &["cannot search logs"]);
-    }
+    let mut lost = errors_of("old", &earlier).await;
+    assert_eq!(lost.first(), Some(&0), "the last release reads the plainest line");
+    lost.retain(|number| !errors.contains(number));
+    assert_eq!(Vec::from_iter(lost.iter().map(|number| &*lines[*number])), [""; 0]);
 }
 
 #[tokio::test]
@@ -453,17 +418,16 @@ async fn late_lines_have_their_own_time_and_a_search_in_vain_gets_a_hint() {
 }
 
 #[tokio::test]
-async fn nodes_that_read_only_the_wrapping_give_the_same_lines() {
-    for earlier in earlier_releases([0, 5, 0]..[0, 6, 0]) {
-        let lab = Lab::default();
-        let a = lab.node("a").start().await;
-        let b = lab.node("b").program(&earlier).seed(a.mesh()).start().await;
-        expect_lines_as_written(&a, &b).await;
-        let mut of_release = Command::new(&earlier);
-        of_release
-            .env_clear()
-            .args(["logs", "--node", &b.url(), "-g", "waiting", "-n", "1"]);
-        assert_eq!(texts(&Finished::of(&mut of_release).await), "level=info msg=waiting");
+async fn nodes_and_commands_of_the_last_release_find_the_same_lines() {
+    let Some(earlier) = last_release() else { return };
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    let b = lab.node("b").program(&earlier).seed(a.mesh()).start().await;
+    expect_lines_as_written(&a, &b).await;
+    for node in [&a, &b] {
+        let mut search = Command::new(&earlier);
+        search.env_clear().args(["logs", "--node", &node.url(), "-p", "err"]);
+        assert_eq!(texts(&Finished::of(&mut search).await), "cause, effect");
     }
 }
 

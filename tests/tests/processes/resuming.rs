@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bellwether::Instance;
 use bellwether_tests::deadline::{SOON, eventually, soon};
-use bellwether_tests::environment::{earlier_releases, version_of};
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::spawn;
 use bellwether_tests::{Client, Item, Lab, Message, Stream, Traffic, wait_until_linked};
 use serde_json::{Value, json};
@@ -223,18 +223,16 @@ impl Output {
     }
 }
 
-/// The token for all instances has the compact layout, which the first release cannot read. So only the newest gets it.
+/// The token for all instances has the compact layout, and the token for one instance has the plain layout.
 #[tokio::test]
-async fn a_client_resumes_at_a_node_of_each_release_and_back() {
+async fn a_client_resumes_at_a_node_of_the_last_release_and_back() {
+    let Some(earlier) = last_release() else { return };
     let every_instance = Instance::ALL.map(|instance| format!("{instance}/new"));
     let every_instance: Vec<&str> = every_instance.iter().map(String::as_str).collect();
-    let releases = earlier_releases(..);
-    let newest = releases.last().filter(|newest| version_of(newest) >= [0, 2, 0]);
-    let compact = newest.map(|newest| (newest, &every_instance[..]));
-    for (program, patterns) in releases.iter().map(|program| (program, ALL)).chain(compact) {
+    for patterns in [ALL, &every_instance] {
         let lab = Lab::default();
         let new = lab.node("new").listen(lab.free_address()).start().await;
-        let old = lab.node("old").program(program).seed(new.mesh()).start().await;
+        let old = lab.node("old").program(&earlier).seed(new.mesh()).start().await;
         wait_until_linked(&[&new, &old]).await;
         let (mut received, mut stream) = (
             Received::default(),
@@ -253,10 +251,10 @@ async fn a_client_resumes_at_a_node_of_each_release_and_back() {
                     Some(Item::Message(message)) => received.take(&message),
                     Some(Item::Live(live)) if live["incomplete"] == json!([]) => replaying -= 1,
                     Some(Item::Subscribed { .. }) => {}
-                    other => panic!("{}: {other:?}", program.display()),
+                    other => panic!("{patterns:?}: {other:?}"),
                 }
             }
-            assert_eq!(received.of("new"), count, "{}", program.display());
+            assert_eq!(received.of("new"), count, "{patterns:?}");
         }
     }
 }

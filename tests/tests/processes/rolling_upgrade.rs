@@ -1,9 +1,8 @@
-//! A mesh in which some nodes have an earlier release, as while it is upgraded node by node.
+//! A mesh in which some nodes have the last release, as while it is upgraded node by node.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
-use bellwether_tests::environment::sampled_releases;
+use bellwether_tests::environment::last_release;
 use bellwether_tests::{Item, Lab, Process, Stream, wait_until_linked};
 
 const INSTANCES: [&str; 2] = ["events", "alerts"];
@@ -74,17 +73,11 @@ impl Reader {
 /// of each release joins by a node of the other.
 #[tokio::test]
 async fn a_mesh_is_upgraded_node_by_node_without_loss() {
-    for earlier in sampled_releases(..) {
-        println!("from {}", earlier.display());
-        upgrade_from(&earlier).await;
-    }
-}
-
-async fn upgrade_from(earlier: &Path) {
+    let Some(earlier) = last_release() else { return };
     let lab = Lab::default();
-    let a = lab.node("a").program(earlier).start().await;
+    let a = lab.node("a").program(&earlier).start().await;
     let b = lab.node("b").seed(a.mesh()).start().await;
-    let c = lab.node("c").program(earlier).seed(b.mesh()).start().await;
+    let c = lab.node("c").program(&earlier).seed(b.mesh()).start().await;
     let mut nodes = [a, b, c];
     wait_until_linked(&nodes).await;
 

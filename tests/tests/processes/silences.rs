@@ -1,17 +1,17 @@
-//! Silences and routes as operators use them: by commands and the Rust client, and beside nodes of an earlier release.
+//! Silences and routes as operators use them: by commands and the Rust client, and beside nodes of the last release.
 
 use std::collections::BTreeSet;
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether_client::{Client, NewSilence, Selector, SilenceState};
-use bellwether_tests::deadline::{eventually, patiently, until};
-use bellwether_tests::environment::earlier_releases;
+use bellwether_tests::deadline::{patiently, until};
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::{Finished, shell, spawn};
-use bellwether_tests::{Lab, Process, WebhookReceiver, wait_until_linked};
-use serde_json::{Value, json};
+use bellwether_tests::{Lab, Process, Webhook, WebhookReceiver, wait_until_linked};
+use serde_json::json;
 
 const PAGE: &str = include_str!("../../../crates/manual/watching/alerts.md");
 
@@ -159,48 +159,37 @@ async fn a_silence_of_the_rust_client_survives_a_crash_right_after_the_answer() 
     );
 }
 
+/// Only one node sends the pages, so each release gets each of the two names.
 #[tokio::test]
-async fn beside_a_sender_of_release_0_4_a_silence_warns_and_a_route_is_refused() {
-    let Some(earlier) = earlier_releases([0, 4, 0]..[0, 5, 0]).pop() else {
-        return;
-    };
-    let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);
-    let node = |name| lab.node(name).config(&config(&lab, name, &pager, ""));
-    let old = node("old").program(&earlier).start().await;
-    let new = node("new").seed(old.mesh()).start().await;
-    wait_until_linked(&[&old, &new]).await;
-    new.ask(&format!("endpoints set chat --kind slack --url {}", pager.url("/")))
-        .await;
-    let view = async || -> Value { new.ask("endpoints show chat").await };
-    eventually("the old node reads the endpoint", async || {
-        view().await["earlier_nodes"] == json!(["old"])
-    })
-    .await;
-    new.run("silence add --host new --for 1h --reason disk")
-        .await
-        .expect(0, &["will not obey this silence: old"]);
-    new.run("endpoints set chat --service db")
-        .await
-        .expect(1, &["upgrade old first"]);
-    config(&lab, "new", &pager, "services = ['db']");
-    new.run("reload").await.expect(1, &["upgrade old first"]);
+async fn beside_the_last_release_a_silence_and_a_route_hold_and_an_incident_ends() {
+    let Some(earlier) = last_release() else { return };
+    tokio::join!(page_beside(&earlier, "a"), page_beside(&earlier, "b"));
 }
 
-/// Such a node confirms the record of a silence, and would pass for one that applies the threshold.
-#[tokio::test]
-async fn a_threshold_for_the_mesh_names_the_nodes_that_only_store_it() {
-    let Some(earlier) = earlier_releases([0, 5, 0]..[0, 6, 0]).pop() else {
-        return;
+async fn page_beside(earlier: &Path, old_node: &str) {
+    let (lab, pager) = (Lab::default(), WebhookReceiver::start().await);
+    let node = |name| {
+        let config = config(&lab, name, &pager, "services = ['shop', 'db']");
+        let node = lab.node(name).config(&config).with_integration();
+        if name == old_node { node.program(earlier) } else { node }
     };
-    let lab = Lab::default();
-    let old = lab.node("old").program(&earlier).start().await;
-    let new = lab.node("new").seed(old.mesh()).start().await;
-    wait_until_linked(&[&old, &new]).await;
-    let page = include_str!("../../../crates/manual/watching/metrics.md");
-    let (_, section) = page.split_once("## Thresholds").unwrap();
-    let set = section.lines().find_map(|line| line.strip_prefix("bellwether "));
-    for command in [set.unwrap(), "thresholds list"] {
-        let names_it = async || new.run(command).await.stderr.contains("until they are upgraded: old");
-        eventually("the old node is named", names_it).await;
+    let a = node("a").start().await;
+    let b = node("b").seed(a.mesh()).start().await;
+    wait_until_linked(&[&a, &b]).await;
+    b.ask("silence add --service shop --for 1h --reason deploy").await;
+    prints(&a, "silence", "service shop").await;
+    // The route leaves out `mail`.
+    for service in ["shop", "mail"] {
+        report(&a, service, "unhealthy").await;
     }
+    prints(&b, "alerts", "(silenced").await;
+    prints(&b, "alerts", "mail").await;
+    report(&b, "db", "unhealthy").await;
+    assert_eq!(titles(&pager).await, ["db is unhealthy on b"], "{old_node} is old");
+
+    report(&b, "db", "healthy").await;
+    let is_end = |call: &Webhook| call.body["event_action"] == "resolve";
+    patiently("the incident ends", async || pager.received().iter().any(is_end)).await;
+    let incidents = BTreeSet::from_iter(pager.received().iter().map(|call| call.body["dedup_key"].to_string()));
+    assert_eq!(incidents.len(), 1, "{old_node} is old: {:?}", pager.received());
 }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use bellwether_tests::deadline::{eventually, patiently, soon};
-use bellwether_tests::environment::{earlier_releases, version_of};
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::{Finished, bellwether, find_built};
 use bellwether_tests::{Lab, Process, WebhookReceiver, port, wait_until_linked};
 use serde_json::{Value, json};
@@ -247,23 +247,6 @@ async fn a_node_that_cannot_listen_for_its_team_runs_and_says_so() {
     eventually("its end", async || !is_shown(&a).await).await;
 }
 
-#[tokio::test]
-async fn a_block_names_a_node_of_release_0_5() {
-    let Some(earlier) = earlier_releases([0, 5, 0]..[0, 6, 0]).pop() else {
-        return;
-    };
-    let lab = Lab::default();
-    let old = lab.node("old").program(&earlier).start().await;
-    let new = lab.node("new").seed(old.mesh()).start().await;
-    wait_until_linked(&[&old, &new]).await;
-    patiently("the refusal", async || {
-        let blocked = new.run("token block ann").await;
-        blocked.expect(1, &["old"]);
-        blocked.stderr.contains("still serve `ann`: old")
-    })
-    .await;
-}
-
 async fn token_of_ann(node: &Process) -> String {
     let made = node
         .client()
@@ -307,26 +290,6 @@ async fn the_end_of_tokens_reaches_a_node_that_was_away_and_survives_its_crash()
     assert!(!accepts(&b, &before).await && accepts(&b, &after).await);
 }
 
-#[tokio::test]
-async fn the_end_of_tokens_names_a_node_of_release_0_8_and_is_no_block_there() {
-    let Some(earlier) = earlier_releases([0, 8, 0]..[0, 8, 1]).pop() else {
-        return;
-    };
-    let lab = Lab::default();
-    let old = lab.node("old").program(&earlier).start().await;
-    let new = lab.node("new").seed(old.mesh()).start().await;
-    wait_until_linked(&[&old, &new]).await;
-    let before = token_of_ann(&old).await;
-    patiently("the refusal", async || {
-        end_tokens_of_ann(&new).await["earlier_nodes"] == json!(["old"])
-    })
-    .await;
-    for after in [token_of_ann(&old).await, token_of_ann(&new).await] {
-        assert!(accepts(&old, &after).await && accepts(&new, &after).await);
-    }
-    assert!(accepts(&old, &before).await && !accepts(&new, &before).await);
-}
-
 /// Publishes the resolution of an alert by the route, by `pub` and by NATS.
 async fn resolve_by_all_ways(node: &Process, ids: [&str; 3]) {
     node.run(&format!("ack {} --resolution gone", ids[0])).await;
@@ -356,9 +319,7 @@ async fn resolve_by_all_ways(node: &Process, ids: [&str; 3]) {
 
 #[tokio::test]
 async fn no_release_takes_the_resolution_of_a_failure_from_a_client_that_may_not_administer() {
-    let mut programs = earlier_releases([0, 7, 0]..);
-    programs.push(find_built("bellwether"));
-    for program in programs {
+    for program in last_release().into_iter().chain([find_built("bellwether")]) {
         let lab = Lab::default();
         let config = lab.write("a.toml", "access.anonymous = ['look', 'publish *']");
         let a = lab
@@ -418,10 +379,10 @@ async fn no_release_takes_the_resolution_of_a_failure_from_a_client_that_may_not
     }
 }
 
+/// A node of the last release leaves the resolution out if it does not know the version of a member, even of an absent one.
 #[tokio::test]
-async fn subscribers_get_the_resolution_of_an_unknown_alert_unless_a_member_has_a_release_before_0_8_0() {
-    let mut programs = earlier_releases([0, 7, 0]..=[0, 8, 0]);
-    programs.push(find_built("bellwether"));
+async fn subscribers_get_the_resolution_of_an_unknown_alert() {
+    let programs = Vec::from_iter(last_release().into_iter().chain([find_built("bellwether")]));
     for (program, zone) in programs
         .iter()
         .flat_map(|program| [(program, "here"), (program, "far")])
@@ -429,22 +390,22 @@ async fn subscribers_get_the_resolution_of_an_unknown_alert_unless_a_member_has_
         let lab = Lab::default();
         let config = "zone = 'here'\naccess.anonymous = ['look', 'publish *', 'subscribe *']";
         let config = lab.write("a.toml", config);
-        let start_a = || lab.node("a").config(&config).with_integration().with_nats();
+        let start_a = || {
+            lab.node("a")
+                .program(program)
+                .config(&config)
+                .with_integration()
+                .with_nats()
+        };
         let mut a = start_a().listen(lab.free_address()).start().await;
         let of_b = lab.write("b.toml", &format!("zone = '{zone}'"));
-        let mut b = lab
-            .node("b")
-            .program(program)
-            .config(&of_b)
-            .seed(a.mesh())
-            .start()
-            .await;
+        let mut b = lab.node("b").config(&of_b).seed(a.mesh()).start().await;
         wait_until_linked(&[&a, &b]).await;
         eventually("a remembers b", async || {
             fs::read_to_string(lab.folder().join("a/members.json")).is_ok_and(|known| known.contains(r#""b""#))
         })
         .await;
-        let check = async |a: &Process, stays: bool, state: &str| {
+        let check = async |a: &Process, state: &str| {
             let mut nats = TcpStream::connect(a.nats()).await.unwrap();
             let request = b"CONNECT {}\r\nSUB alerts.acknowledgements 1\r\nPING\r\n";
             nats.write_all(request).await.unwrap();
@@ -460,17 +421,21 @@ async fn subscribers_get_the_resolution_of_an_unknown_alert_unless_a_member_has_
             for _ in 0..3 {
                 let ack: Value = serde_json::from_str(&line_with("{").await).unwrap();
                 let found = [&ack["proposed_resolution"], &ack["resolution"]];
-                let expected = [&json!("gone"), &json!(stays.then_some("gone"))];
-                assert_eq!(found, expected, "{} in `{zone}` {state}: {ack}", program.display());
+                let expected = [&json!("gone"), &json!("gone")];
+                assert_eq!(
+                    found,
+                    expected,
+                    "at {}, b in `{zone}` {state}: {ack}",
+                    program.display()
+                );
             }
         };
-        let stays = version_of(program) >= [0, 8, 0];
-        check(&a, stays, "runs").await;
+        check(&a, "runs").await;
         b.terminate().await;
         eventually("b has left", async || a.member("b").await.is_none()).await;
-        check(&a, stays, "has stopped").await;
+        check(&a, "has stopped").await;
         a.terminate().await;
         let a = start_a().listen(a.mesh()).start().await;
-        check(&a, stays, "has stopped, and a has restarted").await;
+        check(&a, "has stopped, and a has restarted").await;
     }
 }

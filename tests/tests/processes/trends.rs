@@ -1,9 +1,7 @@
-//! `bellwether metrics` in a mesh of processes: with tags, hosts that have gone, and earlier releases.
+//! `bellwether metrics` in a mesh of processes: with tags, and hosts that have gone.
 
 use bellwether_tests::deadline::patiently;
-use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::{Lab, wait_until_linked};
-use serde_json::json;
 
 const REPORT: &str = r#"broadcast metrics {"component":"shop","metrics":{"depth":7}}"#;
 
@@ -44,20 +42,4 @@ async fn a_stopped_host_is_named_and_its_course_is_found_by_its_tag_unless_it_ha
     assert_eq!((b.terminate().await, c.terminate().await), (0, 0));
     assert_eq!(hosts().await, ["b"]);
     a.run("metrics depth").await.expect(0, &["no answer from b, c"]);
-}
-
-#[tokio::test]
-async fn a_node_of_0_5_is_named_and_gets_no_trends() {
-    for earlier in earlier_releases([0, 5, 0]..[0, 6, 0]) {
-        let lab = Lab::default();
-        let old = lab.node("old").program(&earlier).start().await;
-        let mut new = lab.node("new").with_integration().seed(old.mesh()).start().await;
-        wait_until_linked(&[&old, &new]).await;
-        new.run(REPORT).await.expect(0, &[]);
-        let list = new.ask("metrics depth --since 1h").await;
-        assert_eq!((&list["too_old"], &list["missing"]), (&json!(["old"]), &json!([])));
-        assert_eq!(new.terminate().await, 0);
-        let has_trends = ["new", "old"].map(|node| lab.folder().join(node).join("history/metrics").exists());
-        assert_eq!(has_trends, [true, false]);
-    }
 }

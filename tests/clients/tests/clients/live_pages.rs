@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use bellwether_tests::deadline::patiently;
-use bellwether_tests::environment::sampled_releases;
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::find_installed;
 use bellwether_tests::{Client, Lab, NodeCommand, Process, wait_until_linked};
 use tokio::net::TcpStream;
@@ -176,10 +176,9 @@ async fn the_client_publishes_once_asks_renews_and_says_why_it_is_refused() {
 }
 
 #[tokio::test]
-async fn the_client_works_with_earlier_releases() {
-    for program in sampled_releases([0, 7, 0]..) {
-        check_client(Some(&program)).await;
-    }
+async fn the_client_works_with_the_last_release() {
+    let Some(earlier) = last_release() else { return };
+    check_client(Some(&earlier)).await;
 }
 
 async fn check_client(program: Option<&Path>) {

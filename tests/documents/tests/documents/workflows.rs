@@ -21,9 +21,9 @@ fn the_nightly_workflow_runs_each_part_of_soak() {
     assert_eq!(nightly, parts);
 }
 
+/// Without the variable, the tests of mixed meshes are skipped and pass.
 #[test]
-fn the_workflows_let_no_test_with_an_earlier_release_be_skipped() {
-    for workflow in [CHECK, NIGHTLY] {
-        assert!(workflow.lines().any(|line| line.trim() == "HAS_ALL_RELEASES: 1"));
-    }
+fn the_workflow_names_the_program_of_the_last_release() {
+    assert!(CHECK.contains("scripts/earlier last"));
+    assert!(CHECK.contains("BELLWETHER_EARLIER=$PWD/target/last-release/bellwether"));
 }

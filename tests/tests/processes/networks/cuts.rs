@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use bellwether_client::{Client, Delivery, Instance, Pattern};
 use bellwether_tests::deadline::{patiently, soon};
-use bellwether_tests::environment::{sampled_releases, version_of};
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::spawn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -158,34 +158,26 @@ async fn clients_that_subscribe_during_a_cut_are_told_so_and_get_the_later_messa
 }
 
 #[tokio::test]
-async fn what_a_released_node_has_published_during_a_cut_is_delivered_or_before_0_4_a_gap() {
-    for earlier in sampled_releases(..) {
-        let Some(hosts) = Hosts::of(&["a", "b"]) else { return };
-        let released = hosts
-            .lab
-            .node("a")
-            .program(&earlier)
-            .on_host(&hosts.net, "a")
-            .http(HTTP);
-        let _nodes = [released.start().await, hosts.node("b").start().await];
-        hosts.wait_until_linked(&["a", "b"]).await;
-        hosts.cut_off_b().await;
-        let mut subscriber =
-            spawn(bellwether_at(&hosts.net, "b").args(["sub", "events", "orders:*", "--format", "json"]));
-        let mut notices = Transcript::of(subscriber.stderr.take().unwrap());
-        notices.until("cut off").await;
-        hosts.publish("in-the-cut").await;
-        hosts.net.heal();
-        let mut output = Transcript::of(subscriber.stdout.take().unwrap());
-        if version_of(&earlier) < [0, 4, 0] {
-            output
-                .until(r#""first":1,"last":1,"count":1,"cause":"unreachable""#)
-                .await;
-        } else {
-            let before = output.until("in-the-cut").await;
-            assert!(!before.contains(r#""cause""#), "{before}");
-        }
-    }
+async fn what_a_node_of_the_last_release_has_published_during_a_cut_is_delivered() {
+    let Some(earlier) = last_release() else { return };
+    let Some(hosts) = Hosts::of(&["a", "b"]) else { return };
+    let released = hosts
+        .lab
+        .node("a")
+        .program(&earlier)
+        .on_host(&hosts.net, "a")
+        .http(HTTP);
+    let _nodes = [released.start().await, hosts.node("b").start().await];
+    hosts.wait_until_linked(&["a", "b"]).await;
+    hosts.cut_off_b().await;
+    let mut subscriber = spawn(bellwether_at(&hosts.net, "b").args(["sub", "events", "orders:*", "--format", "json"]));
+    let mut notices = Transcript::of(subscriber.stderr.take().unwrap());
+    notices.until("cut off").await;
+    hosts.publish("in-the-cut").await;
+    hosts.net.heal();
+    let mut output = Transcript::of(subscriber.stdout.take().unwrap());
+    let before = output.until("in-the-cut").await;
+    assert!(!before.contains(r#""cause""#), "{before}");
 }
 
 #[tokio::test]

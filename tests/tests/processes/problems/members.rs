@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use bellwether_tests::Lab;
-use bellwether_tests::environment::{earlier_releases, own_version};
+use bellwether_tests::environment::{last_release, own_version, version_of};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -132,7 +132,8 @@ pub(super) async fn the_seed_is_away(mut stage: Stage) {
 }
 
 pub(super) async fn one_is_not_upgraded(mut stage: Stage) {
-    let Some(earlier) = earlier_releases(..own_version()).pop() else {
+    // The versions are equal until the version is raised after a release.
+    let Some(earlier) = last_release().filter(|program| version_of(program) < own_version()) else {
         return;
     };
     stage.host("a").command = Box::new(move |node| node.program(&earlier));

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bellwether_tests::Item;
-use bellwether_tests::environment::sampled_releases;
+use bellwether_tests::environment::last_release;
 use tokio::time::sleep;
 
 use super::driver::Alert;
@@ -16,12 +16,10 @@ const KEYS: [&str; 3] = ["node_failure:c", "service_health_failure:db", "stream_
 const ALL_TURNS: Duration = Duration::from_secs(15);
 
 #[tokio::test]
-async fn a_mesh_with_an_earlier_release_raises_and_ends_each_alert_once() {
-    // Services came with 0.4.0.
-    for earlier in sampled_releases([0, 4, 0]..) {
-        // The node a reports, and the witness could.
-        tokio::join!(fail_and_recover(&earlier, "a"), fail_and_recover(&earlier, "w"));
-    }
+async fn a_mesh_with_the_last_release_raises_and_ends_each_alert_once() {
+    let Some(earlier) = last_release() else { return };
+    // The node a reports, and the witness could.
+    tokio::join!(fail_and_recover(&earlier, "a"), fail_and_recover(&earlier, "w"));
 }
 
 async fn fail_and_recover(earlier: &Path, old_node: &str) {
