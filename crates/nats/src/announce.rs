@@ -6,8 +6,7 @@
 //! knows all addresses soon after a node has joined. An address is used while its node is a member. Which node it
 //! belongs to is taken from the authenticated link, not from the topic.
 //!
-//! Every link has the lane of `system`. Nodes of the first release use `diagnostics`, whose lane is one more connection
-//! per link. So it is used as well only while there is such a node.
+//! Every link has the lane of `system`, so the exchange opens no further connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -33,8 +32,6 @@ const ANSWER_AFTER: Duration = Duration::from_millis(50);
 const MAX_URL_BYTES: usize = 260;
 const EVENT: &str = "nats_door";
 const INSTANCE: Instance = Instance::System;
-/// The instance that nodes of the first release use.
-const FIRST_RELEASE: Instance = Instance::Diagnostics;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Announcement {
@@ -45,19 +42,18 @@ struct Announcement {
 /// Announces this node's address, if it has one, and sends the addresses of all members to `urls`, for as long as it is
 /// polled.
 pub(crate) async fn run(node: Node, advertise: Option<String>, urls: watch::Sender<Urls>) {
-    let Some(announcements) = subscribe(&node, INSTANCE) else {
+    let Some(announcements) = subscribe(&node) else {
         return;
     };
     let mut live = pin!(node.became_live(&announcements));
     let mut announcements = Some(announcements);
-    let (mut has_first_release, mut of_first_release) = (false, None);
     let mut addresses = AddressBook::new(node.id().clone(), advertise.clone());
     let mut checks = node.interval(CHECK_INTERVAL);
     let (mut countdown, mut newcomers) = (0, 0);
     let (mut has_introduced, mut answer_at) = (false, None);
     loop {
         tokio::select! {
-            delivery = next(&mut announcements, &mut of_first_release) => {
+            delivery = next(&mut announcements) => {
                 if let Delivery::Message(envelope) = delivery {
                     if addresses.on_announcement(&envelope) && answer_at.is_none() {
                         answer_at = Some(Instant::now() + ANSWER_AFTER);
@@ -70,19 +66,15 @@ pub(crate) async fn run(node: Node, advertise: Option<String>, urls: watch::Send
             // Now the answers of all others reach this node.
             _ = &mut live, if !has_introduced => {
                 has_introduced = true;
-                announce(&node, advertise.as_deref().unwrap_or_default(), has_first_release);
+                announce(&node, advertise.as_deref().unwrap_or_default());
             }
             () = sleep_until(answer_at.unwrap_or_else(Instant::now)), if answer_at.is_some() => {
                 answer_at = None;
                 if let Some(url) = &advertise {
-                    announce(&node, url, has_first_release);
+                    announce(&node, url);
                 }
             }
             _ = checks.tick() => {
-                if has_first_release != node.has_peer_of_first_release() {
-                    has_first_release = !has_first_release;
-                    of_first_release = has_first_release.then(|| subscribe(&node, FIRST_RELEASE)).flatten();
-                }
                 if addresses.on_members(members(&node)) {
                     newcomers = ANNOUNCE_TO_NEWCOMERS;
                 }
@@ -90,7 +82,7 @@ pub(crate) async fn run(node: Node, advertise: Option<String>, urls: watch::Send
                     countdown = CHECKS_PER_ANNOUNCEMENT;
                     newcomers = newcomers.saturating_sub(1);
                     if let Some(url) = &advertise {
-                        announce(&node, url, has_first_release);
+                        announce(&node, url);
                     }
                 }
                 countdown -= 1;
@@ -107,37 +99,27 @@ fn members(node: &Node) -> BTreeSet<NodeId> {
     node.living().into_iter().map(|(node, _)| node).collect()
 }
 
-/// Waits for the next delivery of either subscription; forever without any. Cancel safe.
-async fn next(one: &mut Option<Subscription>, other: &mut Option<Subscription>) -> Delivery {
-    loop {
-        let (ended, delivery) = tokio::select! {
-            delivery = next_of(one) => (&mut *one, delivery),
-            delivery = next_of(other) => (&mut *other, delivery),
-        };
-        match delivery {
-            Some(delivery) => return delivery,
-            None => *ended = None,
-        }
+/// Waits for the next delivery; forever once the subscription has ended. Cancel safe.
+async fn next(subscription: &mut Option<Subscription>) -> Delivery {
+    if let Some(open) = subscription
+        && let Some(delivery) = open.next().await
+    {
+        return delivery;
     }
+    *subscription = None;
+    std::future::pending().await
 }
 
-async fn next_of(subscription: &mut Option<Subscription>) -> Option<Delivery> {
-    match subscription {
-        Some(subscription) => subscription.next().await,
-        None => std::future::pending().await,
-    }
-}
-
-fn subscribe(node: &Node, instance: Instance) -> Option<Subscription> {
+fn subscribe(node: &Node) -> Option<Subscription> {
     let pattern = Pattern::new("$bw:nats:*").ok()?;
-    let subscribed = node.subscribe_at_once(instance, [pattern]);
+    let subscribed = node.subscribe_at_once(INSTANCE, [pattern]);
     subscribed
         .inspect_err(|err| tracing::warn!(%err, "NATS clients will not get the addresses of other nodes"))
         .ok()
 }
 
-/// Publishes an address. `has_first_release`: also to nodes of the first release.
-fn announce(node: &Node, url: &str, has_first_release: bool) {
+/// Publishes an address.
+fn announce(node: &Node, url: &str) {
     if !node.is_signed() {
         // There is no mesh.
         return;
@@ -150,10 +132,8 @@ fn announce(node: &Node, url: &str, has_first_release: bool) {
         return;
     };
     let draft = Draft::new(topic, EVENT).json(text);
-    for instance in [INSTANCE].into_iter().chain(has_first_release.then_some(FIRST_RELEASE)) {
-        if let Err(err) = node.publish(instance, &draft) {
-            tracing::debug!(%err, "cannot announce this node's address for NATS clients");
-        }
+    if let Err(err) = node.publish(INSTANCE, &draft) {
+        tracing::debug!(%err, "cannot announce this node's address for NATS clients");
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bellwether_broker::{Counters, NotStored, StorageProblem, StoreFigures, TopicCount};
 use bellwether_config::Config;
-use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, own_member};
+use bellwether_mesh::{Member, Mesh, SeedStatus, own_member};
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::ReportingNode;
@@ -236,13 +236,6 @@ impl Node {
     /// Whether messages are signed. False without a cluster secret; there is then no mesh either.
     pub fn is_signed(&self) -> bool {
         self.mesh().is_some()
-    }
-
-    /// Whether a link is up to a node of the first release, which has none of the optional features.
-    #[doc(hidden)]
-    pub fn has_peer_of_first_release(&self) -> bool {
-        self.mesh()
-            .is_some_and(|mesh| mesh.has_peer_without(Feature::SkipsUnknown))
     }
 
     /// The UDP address at which other nodes dial this one at present; `None` without a mesh.

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
-use bellwether_mesh::{BoxFuture, Feature, living};
+use bellwether_mesh::BoxFuture;
 use bellwether_message::{Envelope, Instance, MessageId, NodeId, Pattern, Topic};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -60,7 +60,7 @@ impl Streams {
     pub async fn set(&self, name: &StreamName, settings: StreamSettings) -> Result<bool, SetStreamError> {
         let wanted = Wanted {
             settings: with_names(settings),
-            keeps: Some(Keeps::default()),
+            keeps: Keeps::default(),
             has_default_copies: false,
         };
         Ok(self.0.router.set(name, wanted, NewHome::Here).await?.is_new)
@@ -98,9 +98,8 @@ impl Streams {
             has_default_copies,
         }: SetOptions,
     ) -> Result<SetOutcome, SetStreamError> {
-        let (settings, keeps) = (with_names(settings), Some(keeps));
         let wanted = Wanted {
-            settings,
+            settings: with_names(settings),
             keeps,
             has_default_copies,
         };
@@ -211,15 +210,6 @@ impl Streams {
     /// A receiver that is notified when a stream was created, changed or deleted.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.directory.changes()
-    }
-
-    /// A member of the mesh whose version knows no streams, if there is one.
-    pub fn earlier_member(&self) -> Option<NodeId> {
-        let node = &self.0.node;
-        let mesh = node.mesh.as_ref()?;
-        let others = living(node.members()).into_iter().map(|(node, _)| node);
-        let mut others = others.filter(|node| node != self.0.node.own());
-        others.find(|node| mesh.is_without(node, Feature::Questions))
     }
 
     /// Finds a stream. Asks other nodes if this node does not know the stream, which may be new.
@@ -467,9 +457,6 @@ impl Streams {
     /// [`PurgeError`], also while a copy may still give them.
     pub async fn purge_damaged(&self, name: &StreamName) -> Result<u64, PurgeError> {
         let stream = self.0.directory.find(name).await?;
-        if self.0.node.lacks(&stream.home, Feature::StreamRewrites) {
-            return Err(questions::outdated(&stream.home).into());
-        }
         let purged = self.0.router.ask_home(&stream.home, questions::PurgeDamaged(stream.id));
         purged.await?.map_err(|refused| refused.of_purge(name, &stream.home))
     }

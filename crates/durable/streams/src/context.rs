@@ -15,7 +15,7 @@ use std::{fmt, io};
 use bellwether_broker::{Broker, PublishObserver};
 use bellwether_catalogue::event_type::CheckError;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Asked, Feature, Life, Member, MemberLife, Mesh, NoAnswer, Supervisor, living};
+use bellwether_mesh::{Asked, Feature, Features, Life, Member, MemberLife, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_problems::Problem;
@@ -282,9 +282,25 @@ impl NodeContext {
         self.disk.may_block() && runtime.runtime_flavor() == RuntimeFlavor::CurrentThread
     }
 
-    /// Whether a node is known to run a release without a feature.
-    pub(crate) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
-        self.mesh.as_ref().is_some_and(|mesh| mesh.is_without(node, feature))
+    /// The roles of another node; `None` while there is no link to it.
+    fn features_of(&self, node: &NodeId) -> Option<Features> {
+        self.mesh.as_ref()?.features(node)
+    }
+
+    /// Whether a link to another node is up, directly or through the relay of its zone.
+    pub(crate) fn is_linked(&self, node: &NodeId) -> bool {
+        self.features_of(node).is_some()
+    }
+
+    /// Whether another node has `stream_votes` on; `None` while there is no link to it.
+    pub(crate) fn votes(&self, node: &NodeId) -> Option<bool> {
+        Some(self.features_of(node)?.has(Feature::StreamVotes))
+    }
+
+    /// Whether another node is linked and ephemeral, so that it keeps neither streams nor copies.
+    fn is_ephemeral(&self, node: &NodeId) -> bool {
+        self.features_of(node)
+            .is_some_and(|features| features.has(Feature::Ephemeral))
     }
 
     /// The other members that can keep a copy of a stream of this node.
@@ -309,16 +325,13 @@ impl NodeContext {
         add_impairments(self, &mut placement);
         placement.undialable = mesh.undialable();
         let mut ranked = mesh.ranked_in_zone(&stream.to_string());
-        ranked.retain(|node| {
-            node != self.own() && !placement.going.contains_key(node) && !self.lacks(node, Feature::StreamCopies)
-        });
+        ranked.retain(|node| node != self.own() && !placement.going.contains_key(node) && !self.is_ephemeral(node));
         ranked.sort_by_key(|node| placement.undialable.contains(node));
         let prospects = ranked
             .into_iter()
             .filter(|_| !mesh.stops_with_all())
             .map(|node| Prospect {
-                knows_voters: !self.lacks(&node, Feature::StreamElections),
-                may_vote: self.has(&node, Feature::StreamVotes),
+                may_vote: self.votes(&node) == Some(true),
                 node,
             });
         (placement.home_may_vote, placement.prospects) = (self.may_vote(), prospects.collect());
@@ -360,12 +373,6 @@ impl NodeContext {
             .is_some_and(|mesh| mesh.own_features().has(Feature::StreamVotes))
     }
 
-    /// Whether a node is known to have a feature.
-    pub(crate) fn has(&self, node: &NodeId, feature: Feature) -> bool {
-        let features = self.mesh.as_ref().and_then(|mesh| mesh.features(node));
-        features.is_some_and(|features| features.has(feature))
-    }
-
     /// This node, and the members that are not down.
     pub(crate) fn running(&self) -> BTreeSet<NodeId> {
         let living = living(self.members()).into_iter().map(|(node, _)| node);
@@ -383,9 +390,9 @@ impl NodeContext {
         Err(self.no_majority(stream, missing).into())
     }
 
-    /// Whether a node is a running member, of any zone, whose version can be given a stream.
+    /// Whether a node is a running member, of any zone, and not ephemeral.
     pub(crate) fn can_be_home(&self, node: &NodeId) -> bool {
-        self.mesh.is_some() && self.running().contains(node) && !self.lacks(node, Feature::StreamCopies)
+        self.mesh.is_some() && self.running().contains(node) && !self.is_ephemeral(node)
     }
 
     /// Asks another node for something that it knows, without a second attempt.

@@ -181,16 +181,13 @@ impl Question {
 pub(crate) struct Wanted {
     #[serde(flatten)]
     pub(crate) settings: StreamSettings,
-    /// Earlier releases neither send nor read it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) keeps: Option<Keeps>,
-    /// Whether a new stream gets the copies that its home chooses. Earlier releases choose none.
+    pub(crate) keeps: Keeps,
+    /// Whether a new stream gets the copies that its home chooses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_default_copies: bool,
 }
 
-/// Whether a stream is new, its definition, and its settings before. Earlier releases neither send nor accept the third
-/// field, so it is only for a node that has sent [`Wanted::keeps`].
+/// Whether a stream is new, its definition, and its settings before.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SetAnswer(
     pub(crate) bool,
@@ -231,10 +228,11 @@ pub(crate) struct PageHead {
     pub(crate) removed: Option<Removal>,
 }
 
-pub(crate) fn outdated(home: &NodeId) -> StreamError {
+/// The error for an answer of a home that cannot be decoded.
+pub(crate) fn unreadable_answer(home: &NodeId) -> StreamError {
     StreamError::Refused {
         home: home.clone(),
-        words: "it runs an earlier release, which does not know this request: update it".to_owned(),
+        words: "its answer cannot be read: check that it runs the release of this node".to_owned(),
     }
 }
 
@@ -313,19 +311,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_settings_has_the_form_that_earlier_releases_read() {
-        let earlier = r#"{"instance":"events","patterns":["a"],"max_age_ms":2000,"when_full":"refuse"}"#;
-        let mut wanted: Wanted = serde_json::from_str(earlier).unwrap();
-        assert_eq!(serde_json::to_string(&wanted).unwrap(), earlier);
-        wanted.keeps = Some(Keeps::default());
-        let sent = serde_json::to_string(&wanted).unwrap();
-        assert_eq!(serde_json::from_str::<StreamSettings>(&sent).unwrap(), wanted.settings);
+    fn a_change_of_settings_has_the_form_that_other_nodes_read() {
+        let text = concat!(
+            r#"{"instance":"events","patterns":["a"],"max_age_ms":2000,"when_full":"refuse","#,
+            r#""keeps":{"copies":false,"max_messages_per_topic":false,"when_full":false}}"#,
+        );
+        let wanted: Wanted = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&wanted).unwrap(), text);
+        assert_eq!(serde_json::from_str::<StreamSettings>(text).unwrap(), wanted.settings);
         let answer: SetAnswer = serde_json::from_str("[true,null]").unwrap();
         assert_eq!(serde_json::to_string(&answer).unwrap(), "[true,null]");
     }
 
     #[test]
-    fn questions_have_the_form_that_earlier_releases_read() {
+    fn questions_have_the_form_that_other_nodes_read() {
         let (id, node) = (StreamId(7), NodeId::new("b").unwrap());
         let questions: [(Question, _); 4] = [
             (Figures.into(), r#""figures""#),

@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{BoxFuture, Feature, NoAnswer, Raw};
+use bellwether_mesh::{BoxFuture, NoAnswer, Raw};
 use bellwether_message::{BatchBuilder, Envelope, HeldMessages, Instance, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -28,7 +28,9 @@ use self::queueing::Queues;
 use self::space::AppendSpace;
 use crate::context::{NodeContext, random};
 use crate::directory::Directory;
-use crate::questions::{AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read, STREAM, frame, outdated, unframe};
+use crate::questions::{
+    AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read, STREAM, frame, unframe, unreadable_answer,
+};
 use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, StreamId, StreamName};
 use crate::serving::Serving;
@@ -114,12 +116,6 @@ impl Router {
             lineage,
             removed,
         } = head.map_err(|refused| refused.of_stream(name, home))?;
-        // A home of an earlier release ignores the lineage. Only its answer shows that the stream which this node knows is
-        // the present one, and not that of the reader.
-        if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
-            let name = name.clone();
-            return Err(StreamError::OtherLineage { name, agreed: 0 });
-        }
         Ok(Page {
             messages: messages.into_iter().map(StreamMessage::new).collect(),
             through,
@@ -148,7 +144,7 @@ impl Router {
         question: Q,
     ) -> Result<(Q::Answer, Vec<Envelope>), StreamError> {
         let (answer, home) = self.send_to_home(home, question.into()).await?;
-        unframe(&answer.0).ok_or_else(|| outdated(&home))
+        unframe(&answer.0).ok_or_else(|| unreadable_answer(&home))
     }
 
     /// Also returns the node that has answered.
@@ -177,7 +173,6 @@ impl Router {
                 // The question is repeated for a while: a node refuses questions until its streams are there after a
                 // start, and while the stream moves.
                 Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < patience() => self.pause(id, home).await,
-                Err(NoAnswer::Refused) if self.node.lacks(home, Feature::StreamCopies) => return Err(outdated(home)),
                 Err(_) => {
                     return Err(match id {
                         Some(id) => self.directory.away(id, home.clone()),

@@ -1,7 +1,7 @@
 //! Views: streams without a home, which show the messages that the nodes retain on some subjects of an instance.
 //!
-//! Each instance is a view. A client that creates a stream gets a view only while a member runs a release without streams
-//! with a home. Each node numbers its own messages, so a view has no numbering of its own: see [`sequence`].
+//! Each instance is a view. Further views come from stored definitions; a stream that a client creates has a home. Each node
+//! numbers its own messages, so a view has no numbering of its own: see [`sequence`].
 
 pub(crate) mod config;
 mod consumers;

@@ -99,8 +99,7 @@ impl ProblemWatch {
                 Kind::StreamNoMajority if home == node => stream.problems.is_some(),
                 Kind::StreamNoMajority => voters.is_empty() || running >= majority(voters.len()),
                 _ if stream.figures.is_some() => return Sight::Over,
-                // A home of an earlier release raises the alert again once the former home has ended it.
-                _ => stream.has_earlier_home && living.contains(home),
+                _ => false,
             };
             if is_over { Sight::OverHere } else { Sight::MayHold }
         };

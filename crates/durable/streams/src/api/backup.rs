@@ -1,11 +1,10 @@
 //! Saves a stream part by part, wherever its home is, and restores it at this node.
 
-use bellwether_mesh::Feature;
 use bytes::Bytes;
 
 use super::Streams;
 use crate::backup::{BackupPart, RestoreError};
-use crate::questions::{BackupCursor, Head, OrRefused, Save, outdated, split_head};
+use crate::questions::{BackupCursor, Head, OrRefused, Save, split_head, unreadable_answer};
 use crate::requests::StreamError;
 use crate::rules::StreamName;
 
@@ -15,15 +14,12 @@ impl Streams {
     #[doc(hidden)]
     pub async fn save_part(&self, name: &StreamName, after: Option<BackupCursor>) -> Result<BackupPart, StreamError> {
         let stream = self.0.directory.find(name).await?;
-        if self.0.node.lacks(&stream.home, Feature::StreamBackups) {
-            return Err(outdated(&stream.home));
-        }
         let question = Save(stream.id, after).into();
         let (answer, home) = self.0.router.send_to_home(&stream.home, question).await?;
         let answer = Bytes::from(answer.0);
-        let (head, groups) = split_head::<OrRefused<Head>>(&answer).ok_or_else(|| outdated(&home))?;
+        let (head, groups) = split_head::<OrRefused<Head>>(&answer).ok_or_else(|| unreadable_answer(&home))?;
         let head = head.map_err(|refused| refused.of_stream(name, &home))?;
-        BackupPart::new(head, answer.slice_ref(groups)).ok_or_else(|| outdated(&home))
+        BackupPart::new(head, answer.slice_ref(groups)).ok_or_else(|| unreadable_answer(&home))
     }
 
     /// Takes the next part of a backup. With the last part, this node is the home of the stream. The future must not be

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bellwether_mesh::{Feature, living};
+use bellwether_mesh::living;
 use bellwether_message::NodeId;
 
 use super::Streams;
@@ -20,8 +20,6 @@ pub struct Examination {
     pub figures: Option<StreamFigures>,
     /// `None` if its home is another running node, or is still opening it.
     pub problems: Option<Vec<StreamProblem>>,
-    /// Whether its home is of a release that leaves the alerts of a former home to that node.
-    pub has_earlier_home: bool,
 }
 
 impl Examination {
@@ -54,7 +52,7 @@ impl Streams {
         });
         let lacks_vote = |other: &&NodeId| match *other == node.own() {
             true => !node.may_vote(),
-            false => node.lacks(other, Feature::StreamVotes),
+            false => node.votes(other) == Some(false),
         };
         let without_votes = Vec::from_iter([&info.home].into_iter().chain(&info.holders).filter(lacks_vote));
         info.examined().failover(info.term, voters.collect(), &without_votes)
@@ -119,7 +117,6 @@ impl Streams {
             });
             let state = figures.map(|figures| Ok(figures.measured())).or(outage.map(Err));
             Examination {
-                has_earlier_home: node.lacks(&info.home, Feature::KeptAlerts),
                 problems: state.map(|state| info.examined().problems(state, doubt.as_ref())),
                 info,
                 figures,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bellwether_mesh::Feature;
 use bellwether_message::NodeId;
 use bellwether_store::DiskTrouble;
 use serde::Serialize;
@@ -98,7 +97,6 @@ impl NodeStreams {
     /// Why a stream cannot have a home and this number of `copies` on the `able` other nodes.
     fn obstacle(&self, stream: &Definition, able: usize, copies: usize) -> Option<String> {
         let (own, home, running) = (self.node.own(), &stream.home, self.node.running());
-        let is_released = |node: &NodeId| node != own && self.node.lacks(node, Feature::Notices);
         if able == 0 {
             Some("no other running node can take it: add a node".to_owned())
         } else if able <= copies {
@@ -113,15 +111,6 @@ impl NodeStreams {
             Some(format!("its home {home} is away: start it. {ASK_DOCTOR}"))
         } else if home == own && !stream.has_elections() && self.cannot_serve(stream) {
             Some("this node cannot open it or write to it: mend its disk, as `bellwether doctor` says".to_owned())
-        } else if is_released(home) {
-            Some(format!(
-                "its home {home} runs an earlier release, which replaces no running node: update {home}"
-            ))
-        } else if home == own && !stream.holders.is_empty() && stream.holders.iter().all(is_released) {
-            let holders = Vec::from_iter(stream.holders.iter().map(NodeId::as_str)).join(", ");
-            Some(format!(
-                "its copies are on nodes of an earlier release: update {holders}"
-            ))
         } else {
             None
         }

@@ -318,8 +318,7 @@ impl StreamReader {
         }
     }
 
-    /// The lineage of the messages that were returned, to be kept with the position. `None` if the home runs an earlier
-    /// release.
+    /// The lineage of the messages that were returned, to be kept with the position. `None` before the first page.
     pub fn lineage(&self) -> Option<Lineage> {
         self.read.lineage
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use bellwether_mesh::{Feature, on_disk};
+use bellwether_mesh::on_disk;
 use bellwether_message::{Envelope, NodeId};
 use bellwether_store::{StreamLog, StreamRewriter};
 
@@ -52,7 +52,7 @@ impl Mending {
         (mut first, last): (u64, u64),
         seal: impl Fn() -> io::Result<StreamRewriter> + Clone + Send + 'static,
     ) -> Result<(), CopyError> {
-        while first <= last && !directory.node.lacks(source, Feature::StreamRewrites) {
+        while first <= last {
             let wanted = PartWanted {
                 first,
                 last,

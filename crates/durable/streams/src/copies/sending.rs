@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bellwether_mesh::{Feature, Member, MemberState, Mesh, on_disk};
+use bellwether_mesh::{Member, MemberState, Mesh, on_disk};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, NodeId};
 use bellwether_store::StreamScan;
@@ -194,8 +194,7 @@ pub(crate) struct Session<'a> {
     /// The last change of the work groups that was sent; `None` before all were, and without elections.
     groups: Option<u64>,
     are_groups_due: bool,
-    /// `None` for a holder of a released version, which rewrites nothing.
-    orders: Option<Orders>,
+    orders: Orders,
 }
 
 impl<'a> Session<'a> {
@@ -211,11 +210,6 @@ impl<'a> Session<'a> {
             !definition.voters.is_empty(),
             definition.has_elections(),
         );
-        if has_voters && senders.node.lacks(to, Feature::StreamElections) {
-            return Err(CopyError::failed(
-                "it runs an earlier release, which knows no voters: update it",
-            ));
-        }
         let (surveyed, _) = ask_about_copy(&senders.directory, to, Survey(Box::new(definition)), &[]).await?;
         // What limits have removed is stored before the holder hears of it. Otherwise, after a crash, the copy would
         // know of removals that the home does not. An error is ignored: at worst, the home then has to restore the
@@ -223,12 +217,6 @@ impl<'a> Session<'a> {
         let noting = stream.clone();
         let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
         let (removed, erasures) = stream.with_state(|state| (state.removed.through(), state.removed.erasures));
-        let rewrites = !senders.node.lacks(to, Feature::StreamRewrites);
-        if !rewrites && erasures.forgotten > 0 {
-            return Err(CopyError::failed(
-                "it runs an earlier release, which would keep purged messages: update it",
-            ));
-        }
         // If the copy last caught up in an earlier term, an election has decided against any messages that only it has.
         // They are cut off, and do not mean that the home has lost something.
         let is_of_term = !has_elections || surveyed.standing.copied_in >= term;
@@ -247,7 +235,7 @@ impl<'a> Session<'a> {
         stream.rewriting.erased.lock().remove(to);
         let (own, has) = (stream.log.rewrites(), surveyed.rewritten);
         let is_behind = has.is_unfinished || has.erased < own.erased || has.through < own.through;
-        if rewrites && is_behind && !surveyed.log.epochs.is_empty() && stream.rewriting.order.borrow().is_none() {
+        if is_behind && !surveyed.log.epochs.is_empty() && stream.rewriting.order.borrow().is_none() {
             // The holder has missed orders from before the stream was opened, and there is no order to pass on yet. A
             // new pass issues one.
             stream.rewriting.schedule.lock().want();
@@ -277,14 +265,14 @@ impl<'a> Session<'a> {
             counted: (0, 0),
             groups: None,
             are_groups_due: false,
-            orders: rewrites.then(Orders::default),
+            orders: Orders::default(),
         })
     }
 
     /// Passes the last order on, or asks whether the holder has completed one. Returns when to do that again.
     async fn pass_on(&mut self, latest: Option<Arc<Issued>>) -> Result<Option<Instant>, CopyError> {
-        let behind = self.orders.as_mut().zip(latest);
-        let Some((orders, latest)) = behind.filter(|(orders, latest)| orders.is_behind(latest)) else {
+        let orders = &mut self.orders;
+        let Some(latest) = latest.filter(|latest| orders.is_behind(latest)) else {
             return Ok(None);
         };
         if orders.next_at.is_some_and(|at| Instant::now() < at) {

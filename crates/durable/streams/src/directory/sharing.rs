@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
-use bellwether_mesh::{Feature, Mesh, on_disk};
+use bellwether_mesh::{Mesh, on_disk};
 use bellwether_message::{Digest, NodeId, Source};
 use bellwether_problems::Kind;
 use tokio::time::Instant;
@@ -141,10 +141,6 @@ impl Directory {
             return false;
         }
         // After a partition, the messages of a node may arrive before its definitions, so the node itself is asked.
-        if self.node.lacks(node, Feature::KeyAges) {
-            let found = self.node.ask_once(node, Find(name.clone())).await;
-            return found.is_ok_and(|found| found.is_some_and(|found| found.home == *node));
-        }
         self.node.ask_once(node, WasHome(name.clone())).await.unwrap_or(true)
     }
 
@@ -200,8 +196,7 @@ impl Directory {
                 return self.on_reserve(name, id, node);
             }
             let question = Reserve(name.clone(), id, self.node.own().clone());
-            // A node that does not answer, or runs an earlier release, is skipped. Other nodes skip it, too, so all ask
-            // the same next node.
+            // A node that does not answer is skipped. Other nodes skip it, too, so all ask the same next node.
             if let Ok(taken) = self.node.ask_once(&node, question).await {
                 return taken;
             }
@@ -231,7 +226,7 @@ impl Directory {
     pub(crate) async fn ask_what_is_kept_here(self: Arc<Self>, mesh: Mesh) {
         let (mut members, mut asked) = (mesh.watch_members(), Vec::new());
         while asked.len() < ASKED_AT_START {
-            let is_new = |node: &NodeId| !asked.contains(node) && self.node.has(node, Feature::StreamElections);
+            let is_new = |node: &NodeId| !asked.contains(node) && self.node.is_linked(node);
             let linked = members.borrow_and_update().clone().into_iter();
             let next = linked
                 .filter(|member| member.outbound)

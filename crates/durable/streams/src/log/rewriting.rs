@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Feature, on_disk};
+use bellwether_mesh::on_disk;
 use bellwether_message::NodeId;
 use bellwether_store::{Row, RowFilter, StreamRewriter, StreamTopics};
 use tokio::sync::{oneshot, watch};
@@ -124,7 +124,7 @@ pub(crate) fn rewrite_if_due(stream: &Arc<Stream>) -> Option<Duration> {
     // Earlier releases have purged messages without erasing their payloads. A pass over all files makes up for
     // that.
     let has_old_purges = fill.has_removed && stream.with_state(|state| state.has_old_purges);
-    let forgets = has_many && forget_at.is_none() && may_forget(stream);
+    let forgets = has_many && forget_at.is_none();
     let mut schedule = stream.rewriting.schedule.lock();
     if (forgets || has_old_purges) && !schedule.is_running() {
         schedule.want();
@@ -139,20 +139,12 @@ pub(crate) fn rewrite_if_due(stream: &Arc<Stream>) -> Option<Duration> {
     forget_at
 }
 
-/// Whether all nodes know that purges can be forgotten. Others cannot keep a copy from then on.
-fn may_forget(stream: &Stream) -> bool {
-    let members = stream.node.members();
-    !members
-        .iter()
-        .any(|member| stream.node.lacks(&member.node, Feature::StreamRewrites))
-}
-
 /// Has the writer forget purges that all holders have erased. Returns when to look again, if any wait for that.
 fn forget_if_due(stream: &Arc<Stream>, now: Duration) -> Option<Duration> {
     let (removed, at) = stream.rewriting.to_forget.lock().clone()?;
     let holders = stream.copying.definition.borrow().holders.clone();
     let has_erased = |node| stream.rewriting.erased.lock().get(node) >= Some(&removed.erasures.round);
-    if now >= at && holders.iter().all(has_erased) && may_forget(stream) {
+    if now >= at && holders.iter().all(has_erased) {
         *stream.rewriting.to_forget.lock() = None;
         stream.ask(Request::Forget(removed));
     }

@@ -276,7 +276,7 @@ impl Stream {
         too_few
     }
 
-    /// A request is refused for this reason. It is sent as text, which nodes of all releases read.
+    /// A request is refused for this reason. Other nodes get it as text.
     pub(crate) fn refusal(&self, why: impl ToString) -> StreamError {
         StreamError::Refused {
             home: self.node.broker.source().node.clone(),

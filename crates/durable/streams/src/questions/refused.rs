@@ -32,7 +32,7 @@ pub(crate) enum Refused {
     UnknownOutcome,
     NotStored(StorageProblem),
     TooManyPurges,
-    /// Only for a reader that has sent a lineage: earlier releases do not know it.
+    /// Only for a reader that has sent a lineage.
     OtherLineage(u64),
     /// Any other reason.
     Words(String),

@@ -196,10 +196,8 @@ impl From<TooFewCopies> for StreamError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MoveError {
-    /// The new home is not a running member of the mesh, or runs an earlier release.
-    #[error(
-        "`{node}` is no node of the mesh that can keep a stream: check its name and its release, that it is up, and not ephemeral"
-    )]
+    /// The new home is not a running member of the mesh, or is ephemeral.
+    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, that it is up, and not ephemeral")]
     NoSuchNode {
         /// The node.
         node: NodeId,
@@ -254,10 +252,8 @@ pub enum SetStreamError {
         /// Its present limit.
         limit: u64,
     },
-    /// The node that is to be the home is not a running member of the mesh, or runs an earlier release.
-    #[error(
-        "`{node}` is no node of the mesh that can keep a stream: check its name and its release, that it is up, and not ephemeral"
-    )]
+    /// The node that is to be the home is not a running member of the mesh, or is ephemeral.
+    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, that it is up, and not ephemeral")]
     NoSuchNode {
         /// The node.
         node: NodeId,
@@ -269,7 +265,7 @@ pub enum SetStreamError {
     TooFewNodes {
         /// The number of copies.
         copies: usize,
-        /// Number of other running nodes of this release.
+        /// Number of other nodes that can keep a copy.
         nodes: usize,
     },
     /// The stream cannot be used.

@@ -58,7 +58,7 @@ impl SetOptions {
 pub struct SetOutcome {
     /// Whether the stream was created.
     pub is_new: bool,
-    /// Its settings before. `None` for a new stream, and if only a home of an earlier release knew them.
+    /// Its settings before. `None` for a new stream.
     pub before: Option<StreamSettings>,
     /// Its settings now.
     pub settings: StreamSettings,
@@ -88,11 +88,10 @@ pub struct StreamFigures {
     #[serde(default)]
     pub damaged_messages: u64,
     /// Bytes by which all streams of its home can still grow: up to their limit, or to the part of the disk that stays
-    /// free. `None` if the home runs an earlier release.
+    /// free.
     #[serde(default)]
     pub free_bytes: Option<u64>,
-    /// Size in bytes of the files of all streams of its home; of a stream with voters, each has an equal share. `None` if the
-    /// home runs an earlier release.
+    /// Size in bytes of the files of all streams of its home; of a stream with voters, each has an equal share.
     #[serde(default)]
     pub home_file_bytes: Option<u64>,
     /// A bit for each of the voters, in their order: whether it has caught up.

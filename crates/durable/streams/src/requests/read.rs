@@ -43,7 +43,7 @@ pub struct ReadStream {
     /// lock that has ended would look like one that was renewed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_watching: bool,
-    /// See [`looking_up`](Self::looking_up). Earlier releases ignore it.
+    /// See [`looking_up`](Self::looking_up).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_lookup: bool,
 }
@@ -180,10 +180,9 @@ pub struct Page {
     pub pending: u64,
     /// Selected messages up to `through` that are missing, because they were removed.
     pub removed: Option<Removal>,
-    /// To be kept with the position, and [sent](ReadStream::lineage) with the next read. `None` if the home runs an earlier
-    /// release.
+    /// To be kept with the position, and [sent](ReadStream::lineage) with the next read.
     pub lineage: Option<Lineage>,
-    /// Number of the last message in the state that the page shows. `None` if the home runs an earlier release.
+    /// Number of the last message in the state that the page shows.
     pub(crate) last: Option<u64>,
 }
 

@@ -22,7 +22,7 @@ use crate::questions::{
     unframe,
 };
 use crate::requests::{self, ReadStream, SetOutcome, StreamError};
-use crate::rules::{Definition, Keeps, StreamId, StreamName};
+use crate::rules::{Definition, StreamId, StreamName};
 
 impl Router {
     /// Answers the questions of other nodes.
@@ -37,29 +37,24 @@ impl Router {
     /// `None` refuses the question: the other node asks again, perhaps elsewhere.
     pub(super) async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
         let (question, messages) = unframe::<Question>(&question.0)?;
-        let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
-            let before = set.before.filter(|_| keeps.is_some());
-            SetAnswer(set.is_new, self.directory.known(name).ok().flatten(), before)
+        let answer_to_set = |name: &StreamName, set: SetOutcome| {
+            SetAnswer(set.is_new, self.directory.known(name).ok().flatten(), set.before)
         };
         match question {
             Question::Reserve(Reserve(name, id, home)) => reply::<Reserve>(self.directory.on_reserve(&name, id, home)),
             Question::Find(Find(name)) => reply::<Find>(self.directory.known(&name).ok().flatten()),
             Question::Known(Known(id)) => reply::<Known>(self.directory.by_id(id)),
             Question::Set(Set(name, wanted, is_known)) => {
-                let (keeps, is_there) = (
-                    wanted.keeps,
-                    !is_known || matches!(self.directory.known(&name), Ok(Some(_))),
-                );
+                let is_there = !is_known || matches!(self.directory.known(&name), Ok(Some(_)));
                 let set = match is_there {
                     true => self.serving.set_here(&name, None, wanted).await.map_err(Refused::from),
                     false => Err(Refused::Unknown),
                 };
-                reply::<Set>(set.map(|set| answer_to_set(&name, keeps, set)))
+                reply::<Set>(set.map(|set| answer_to_set(&name, set)))
             }
             Question::Create(Create(name, wanted)) => {
-                let keeps = wanted.keeps;
                 let set = self.set(&name, wanted, NewHome::Named).await;
-                outcome::<Create, _>(set.map(|set| answer_to_set(&name, keeps, set)))
+                outcome::<Create, _>(set.map(|set| answer_to_set(&name, set)))
             }
             Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.serving.allow_ages(id).await),
             Question::WasHome(WasHome(name)) => {
@@ -178,8 +173,8 @@ impl Router {
                         Err(err) => reply::<Part>(Err(err)),
                     },
                     CopyQuestion::IsWhole(IsWhole(id)) => {
-                        // For a stream with voters, only an earlier release asks this. It is told that the copy is not
-                        // whole, or it would take the stream over without an election.
+                        // A node that asks this about a stream with voters does not know them. It is told that the copy
+                        // is not whole, or it would take the stream over without an election.
                         let has_voters = this.directory.by_id(id).is_some_and(|known| !known.voters.is_empty());
                         let is_whole = copies.has_whole_copy(id).await;
                         reply::<IsWhole>(is_whole.map(|is_whole| is_whole && !has_voters))

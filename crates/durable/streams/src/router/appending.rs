@@ -9,7 +9,6 @@ use std::time::Duration;
 use bellwether_broker::PublishSpan;
 use bellwether_catalogue::event_type::CheckError;
 use bellwether_catalogue::spelling::canonical_topic;
-use bellwether_mesh::Feature;
 use bellwether_message::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY, Instance, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES};
 use tokio::runtime::Handle;
 
@@ -17,7 +16,7 @@ use super::Router;
 use super::queueing::Destination;
 use super::space::HeldBack;
 use crate::log::{Answered, Waiting};
-use crate::questions::{AllowAges, outdated};
+use crate::questions::AllowAges;
 use crate::requests::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
 use crate::rules::{Appended, Bucket, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
 
@@ -153,9 +152,6 @@ impl Router {
         let limit = settings.max_age;
         if Bucket::of(name, settings).is_none() || !(MIN_AGE..=limit.unwrap_or(MAX_KEY_AGE)).contains(&age) {
             return Err(AppendError::MaxAge { limit });
-        }
-        if self.node.lacks(&stream.home, Feature::KeyAges) {
-            return Err(outdated(&stream.home).into());
         }
         if !settings.additions.removes_expired {
             let allowed = self.ask_home(&stream.home, AllowAges(stream.id)).await?;

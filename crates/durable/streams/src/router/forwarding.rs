@@ -240,8 +240,8 @@ impl Router {
     }
 }
 
-/// The conditions as they are sent. A question has no field for an append that counts only as a repetition, since homes of
-/// earlier releases would ignore it. Such an append gets a condition that no topic meets.
+/// The conditions as they are sent. A question has no field for an append that counts only as a repetition, so such an append
+/// gets a condition that no topic meets.
 fn conditions_of(append: &Append) -> Vec<Expect> {
     let never = append.is_only_repetition.then_some(Expect::Number(u64::MAX));
     append

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether_mesh::{BoxFuture, Feature};
+use bellwether_mesh::BoxFuture;
 use bellwether_message::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -10,7 +10,7 @@ use super::Router;
 use crate::context::new_id;
 use crate::questions::{
     AWAY_WITHIN, AcceptLoss, Asks, Create, Delete, Deleted, FiguresOf, HandOver, OrRefused, Question, RETRY_AFTER,
-    Refused, Set, SetAnswer, TakeOver, Wanted, outdated,
+    Refused, Set, SetAnswer, TakeOver, Wanted,
 };
 use crate::requests::{MoveError, SetOutcome, SetStreamError, StreamError};
 use crate::rules::advice::Doubt;
@@ -153,14 +153,9 @@ impl Router {
         self: &Arc<Self>,
         node: &NodeId,
         name: &StreamName,
-        mut wanted: Wanted,
+        wanted: Wanted,
         question: impl FnOnce(Wanted) -> Q,
     ) -> Result<SetOutcome, SetStreamError> {
-        // A home of an earlier release takes the settings as they come, and does not say what they were.
-        let known = self.directory.get(name).map(|known| known.settings);
-        if let Some((keeps, known)) = wanted.keeps.zip(known.as_ref()) {
-            keeps.apply(&mut wanted.settings, known);
-        }
         let sent = wanted.settings.clone();
         let set = self.ask_home(node, question(wanted)).await?;
         let SetAnswer(is_new, definition, before) = set.map_err(|refused| refused.of_set(name, node))?;
@@ -168,7 +163,7 @@ impl Router {
         self.directory.learn(definition);
         Ok(SetOutcome {
             is_new,
-            before: before.or(known).filter(|_| !is_new),
+            before,
             settings: settings.unwrap_or(sent),
         })
     }
@@ -217,9 +212,6 @@ impl Router {
                 return Err(MoveError::NoSuchNode { node: to.clone() });
             }
             let (asked, moved) = match former {
-                Former::IsLostWithCopies if self.node.lacks(to, Feature::StreamElections) => {
-                    return Err(outdated(to).into());
-                }
                 Former::IsLostWithCopies => (to, self.ask_home(to, AcceptLoss(stream.id)).await?),
                 Former::IsLost => (to, self.ask_home(to, TakeOver(stream.id)).await?),
                 Former::Runs => (

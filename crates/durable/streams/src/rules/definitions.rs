@@ -88,8 +88,8 @@ pub struct Definition {
     /// The nodes whose copies count, sorted; see [`Holders`](crate::Holders).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<NodeId>,
-    /// The nodes that elect its home, the home among them, sorted. Empty before [`FIRST_TERM`], and when a released version
-    /// has passed the definition on.
+    /// The nodes that elect its home, the home among them, sorted. Empty before [`FIRST_TERM`], and in a definition that
+    /// a release without elections has stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<Voter>,
     /// Nodes that were its home, each with the last number that it may have published on a topic.
@@ -104,10 +104,10 @@ pub struct Definition {
     /// Of a stream that was restored from a backup after its deletion: the term of that deletion. Otherwise 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deleted_in: u64,
-    /// Whether nobody has chosen the number of its copies, so that it follows the size of the mesh. Released versions drop it.
+    /// Whether nobody has chosen the number of its copies, so that it follows the size of the mesh.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_default_copies: bool,
-    /// Of a stream that was deleted without its home. Released versions drop it.
+    /// Of a stream that was deleted without its home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abandoned: Option<Box<Abandoned>>,
 }
@@ -229,7 +229,7 @@ impl Definition {
         self.term % FIRST_TERM + u64::from(self.term >= FIRST_TERM)
     }
 
-    /// Whether it has come through a released version, which drops the voters.
+    /// Whether a release without elections has stored it, and has dropped the voters.
     fn lacks_voters(&self) -> bool {
         self.term >= FIRST_TERM && self.voters.is_empty() && self.settings.is_some()
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// A link counts as missing after this time. Links also lack for a moment whenever a node starts or fails.
 const MISSING_AFTER: Duration = Duration::from_secs(3);
-/// Pause before a node is told again that has not answered. Earlier releases never do.
+/// Pause before a node is told again that has not answered.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Number of nodes that are told in one turn. The others wait for the next turns.
 const TOLD_AT_ONCE: usize = 16;

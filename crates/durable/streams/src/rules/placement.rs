@@ -13,8 +13,6 @@ use crate::rules::{COPIES_FOR_FAILOVER, Definition};
 #[derive(Debug, Clone)]
 pub(crate) struct Prospect {
     pub(crate) node: NodeId,
-    /// False if it is known to run a release from before elections.
-    pub(crate) knows_voters: bool,
     /// Whether it is known to have `stream_votes` on.
     pub(crate) may_vote: bool,
 }
@@ -62,8 +60,11 @@ impl Placement {
     pub(crate) fn outlook(self, stream: &Definition) -> Outlook {
         let wants_voters = stream.wanted_voters() > 1 || stream.has_default_copies;
         let has_voters = stream.has_elections() || (wants_voters && self.home_may_vote);
-        let mut able = self.prospects;
-        able.retain(|prospect| stream.follows_members() && (stream.voters.is_empty() || prospect.knows_voters));
+        let mut able = if stream.follows_members() {
+            self.prospects
+        } else {
+            Vec::new()
+        };
         let votes = |prospect: &Prospect| has_voters && prospect.may_vote;
         able.sort_by_key(|prospect| !votes(prospect));
         let voting = able.iter().filter(|prospect| votes(prospect));
@@ -129,11 +130,10 @@ mod tests {
         names.iter().map(|name| NodeId::new(name).unwrap()).collect()
     }
 
-    /// `old` runs a release from before elections, and `mute` has its votes turned off.
+    /// `quiet` and `mute` have their votes turned off.
     fn among(names: &[&str]) -> Placement {
         let prospect = |node: NodeId| Prospect {
-            knows_voters: node.as_str() != "old",
-            may_vote: !["old", "mute"].contains(&node.as_str()),
+            may_vote: !["quiet", "mute"].contains(&node.as_str()),
             node,
         };
         Placement {
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_new_stream_gets_failover_only_if_three_nodes_may_vote() {
-        let (mut enough, too_few) = (among(&["b", "c"]), among(&["b", "mute", "old"]));
+        let (mut enough, too_few) = (among(&["b", "c"]), among(&["b", "mute", "quiet"]));
         assert_eq!((enough.default_copies(), too_few.default_copies()), (2, 0));
         assert!(enough.begins_with_voters(&with_copies(2)) && !too_few.begins_with_voters(&with_copies(2)));
         assert_eq!(too_few.max_copies(None), 3);
@@ -162,16 +162,22 @@ mod tests {
 
     #[test]
     fn nodes_that_may_vote_are_preferred_if_the_stream_can_have_voters() {
-        let placement = among(&["old", "mute", "c", "b"]);
+        let placement = among(&["quiet", "mute", "c", "b"]);
         let choice = |stream: &Definition| {
             let outlook = placement.clone().outlook(stream);
             (outlook.candidates, outlook.may_vote)
         };
         assert_eq!(choice(&with_copies(0)), (nodes(&[]), nodes(&[])));
-        assert_eq!(choice(&with_copies(1)), (nodes(&["old", "mute", "c", "b"]), nodes(&[])));
-        assert_eq!(choice(&with_copies(2)).0, nodes(&["c", "b", "old", "mute"]));
+        assert_eq!(
+            choice(&with_copies(1)),
+            (nodes(&["quiet", "mute", "c", "b"]), nodes(&[]))
+        );
+        assert_eq!(choice(&with_copies(2)).0, nodes(&["c", "b", "quiet", "mute"]));
         let with_voters = with_copies(2).in_term(FIRST_TERM);
-        assert_eq!(choice(&with_voters), (nodes(&["c", "b", "mute"]), nodes(&["c", "b"])));
+        assert_eq!(
+            choice(&with_voters),
+            (nodes(&["c", "b", "quiet", "mute"]), nodes(&["c", "b"]))
+        );
     }
 
     #[test]

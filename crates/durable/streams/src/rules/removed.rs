@@ -301,7 +301,7 @@ impl Extend<Purge> for Removed {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "nothing was purged: the stream remembers {MAX_PURGES} purged topics, or as many ranges of single messages, which is \
-     the limit. It forgets topics once all its copies have erased them and all nodes run this release; or purge all \
+     the limit. It forgets topics once all its copies have erased them; or purge all \
      topics up to a number"
 )]
 pub struct TooManyPurges;

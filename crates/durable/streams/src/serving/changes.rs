@@ -57,7 +57,7 @@ impl Serving {
                 Some(known) => {
                     let stream = self.open(&known).await?;
                     let mut next = known.changed(Some(settings.clone()));
-                    next.has_default_copies &= wanted.keeps.is_some_and(|keeps| keeps.copies);
+                    next.has_default_copies &= wanted.keeps.copies;
                     let is_same = next.settings == before && next.has_default_copies == known.has_default_copies;
                     is_same || stream.change(next).await?
                 }
@@ -229,7 +229,7 @@ fn next_settings(
     before: &StreamSettings,
 ) -> Result<StreamSettings, StreamError> {
     let mut settings = wanted.settings.clone();
-    wanted.keeps.unwrap_or_default().apply(&mut settings, before);
+    wanted.keeps.apply(&mut settings, before);
     settings.additions = match settings.extra {
         Some(_) => settings.additions.following(&before.additions),
         None => before.additions.clone(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{Feature, Mesh};
+use bellwether_mesh::Mesh;
 use bellwether_message::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -212,14 +212,14 @@ impl Departure {
                 return Leave::Needed;
             }
             // A home that runs may be handing the stream over, or opening it. Without this holder, appends would then pause.
-            let may_answer = node.has(&stream.home, Feature::Notices)
+            let may_answer = node.is_linked(&stream.home)
                 && !matches!(node.going(&stream.home), Some(Going::Absent | Going::Unreliable))
                 && node.running().contains(&stream.home);
             return if may_answer { Leave::Soon } else { Leave::Granted };
         }
         let staying = node.placement(stream.id).outlook(stream).candidates;
         // The home may be between two elections. It can replace voters only while most of them run.
-        let may_answer = node.check_voters(stream).is_ok() && !node.lacks(&stream.home, Feature::Notices);
+        let may_answer = node.check_voters(stream).is_ok();
         if is_majority(stream, |voter| staying.contains(&voter.node)) {
             Leave::Granted
         } else if may_answer && (stream.has_extra_voter() || staying.iter().any(|node| stream.voter(node).is_none())) {
@@ -238,7 +238,7 @@ impl Departure {
         let Some(mesh) = &self.serving.node.mesh else {
             return BTreeMap::new();
         };
-        by_home.retain(|home, _| self.serving.node.has(home, Feature::Notices));
+        by_home.retain(|home, _| self.serving.node.is_linked(home));
         let asked = mesh.ask_each(by_home.keys().map(|home| (*home).clone()), |home| {
             let (node, ids) = (
                 self.serving.node.clone(),
@@ -288,8 +288,6 @@ async fn hand_to_any_node(serving: &Arc<Serving>, stream: &Arc<Stream>) {
         stream.copying.current_holders(),
         serving.node.placement(stream.id).prospects,
     );
-    let known = stream.copying.definition.borrow().clone();
-    prospects.retain(|prospect| known.voters.is_empty() || prospect.knows_voters);
     prospects.sort_by_key(|prospect| (!current.contains(&prospect.node), !prospect.may_vote));
     for prospect in prospects {
         if stream.is_ending() || serving.hand_over(stream.id, prospect.node).await.is_ok() {
@@ -330,8 +328,8 @@ impl Serving {
         let prospects = self.node.placement(stream.id).prospects.into_iter();
         let mut voters: Vec<NodeId> = prospects.map(|prospect| prospect.node).collect();
         voters.retain(|node| current.contains(node));
-        // A released home would not replace this node.
-        voters.sort_by_key(|node| !self.node.has(node, Feature::Notices));
+        // A voter without a link is asked last, since its answer is unlikely.
+        voters.sort_by_key(|node| !self.node.is_linked(node));
         for node in voters {
             let known = stream.copying.definition.borrow().clone();
             match self.elections.poll(&node, &known).await {

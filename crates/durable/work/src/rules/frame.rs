@@ -101,8 +101,7 @@ pub enum WireOutcome {
 }
 
 impl WireOutcome {
-    /// Returns the outcome to send and the body of its frame, the reason of a failure. Earlier versions ignore the
-    /// reason.
+    /// Returns the outcome to send and the body of its frame, the reason of a failure.
     pub fn of(outcome: &Outcome) -> (Self, &[u8]) {
         let this = match outcome {
             Outcome::Answered(Answer::Done) => Self::Done,
@@ -256,7 +255,6 @@ mod tests {
         }
     }
 
-    /// Earlier versions neither send nor read a body.
     #[test]
     fn the_reason_of_a_failure_is_the_body_of_its_frame() {
         let retry = |reason: &str| {

@@ -5,7 +5,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, Mesh, NoAnswer, Raw, Subject};
+use bellwether_mesh::{Lane, Mesh, Raw, Subject};
 use bellwether_message::Envelope;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, Journal};
@@ -125,8 +125,7 @@ impl Groups {
             .mesh
             .ask_all(&LETTERS, origins.mesh.others(), &(name.clone(), last));
         let (answers, missing) = asked.all().await;
-        // Nodes of earlier releases refuse the question, and keep no dead letters.
-        let mut is_complete = missing.values().all(|reason| *reason == NoAnswer::Refused);
+        let mut is_complete = missing.is_empty();
         for Raw(packed) in answers.into_values() {
             let theirs = unpack(&packed);
             is_complete &= theirs.is_some();

@@ -52,9 +52,8 @@ pub(super) async fn run(groups: Groups, mut streams: mpsc::Receiver<WorkStream>,
 struct Taker {
     source: Arc<Source>,
     is_in_other_zone: bool,
-    /// Whether its version has streams. Earlier versions can verify no job of a stream, and end the work stream when
-    /// they are told that a job was answered through another node; their worker gets the next job once its time is over.
-    knows_streams: bool,
+    /// Set only by [`Planted::FarHomeForgotten`]: the taker gets no jobs of streams.
+    is_forgotten: bool,
     /// Notified when a group has jobs.
     signal: Arc<Notify>,
     groups: Vec<Taken>,
@@ -78,9 +77,9 @@ async fn serve(groups: &Groups, stream: WorkStream) -> Result<(), &'static str> 
     let WorkStream {
         peer,
         is_in_other_zone,
-        knows_streams,
         mut writer,
         mut reader,
+        ..
     } = stream;
     let is_forgotten = is_planted(Planted::FarHomeForgotten)
         && is_in_other_zone
@@ -88,7 +87,7 @@ async fn serve(groups: &Groups, stream: WorkStream) -> Result<(), &'static str> 
     let mut taker = Taker {
         source: Arc::new(peer),
         is_in_other_zone,
-        knows_streams: knows_streams && !is_forgotten,
+        is_forgotten,
         signal: Arc::default(),
         groups: Vec::new(),
         jobs: JobWriter::new(groups.broker().clone()),
@@ -128,7 +127,7 @@ impl Taker {
             FromTaker::Group(name) => {
                 let name = GroupName::new(&name).map_err(|_| "the name of a group is invalid")?;
                 self.groups.push(Taken {
-                    group: group_for(groups, &name, self.knows_streams),
+                    group: group_for(groups, &name, self.is_forgotten),
                     name,
                     held: Vec::new(),
                     is_joined: false,
@@ -207,7 +206,7 @@ impl Taker {
     /// Looks again for groups that were not known, or were deleted.
     fn find_groups(&mut self, groups: &Groups) {
         for (number, taken) in self.groups.iter_mut().enumerate() {
-            let group = group_for(groups, &taken.name, self.knows_streams);
+            let group = group_for(groups, &taken.name, self.is_forgotten);
             let is_same = match (&group, &taken.group) {
                 (Some(one), Some(other)) => Arc::ptr_eq(one, other),
                 (None, None) => true,
@@ -232,10 +231,8 @@ impl Taker {
             let number = number as u32;
             while self.out.len() < WRITE_BYTES {
                 let ToTaker { answered, jobs, notice } = group.hand_out_to(&self.signal, JOBS_AT_ONCE);
-                if self.knows_streams {
-                    for (job, goes_on) in answered {
-                        frame::put(&FromOrigin::Answered(number, job, goes_on), &[], &mut self.out);
-                    }
+                for (job, goes_on) in answered {
+                    frame::put(&FromOrigin::Answered(number, job, goes_on), &[], &mut self.out);
                 }
                 jobs.iter().for_each(|job| self.jobs.put(number, job, &mut self.out));
                 match notice {
@@ -252,10 +249,10 @@ impl Taker {
     }
 }
 
-/// The group with this name, unless it is of a stream and the taker knows no streams.
-fn group_for(groups: &Groups, name: &GroupName, knows_streams: bool) -> Option<Arc<Group>> {
+/// The group with this name, unless it is of a stream and a planted bug has the taker forgotten.
+fn group_for(groups: &Groups, name: &GroupName, is_forgotten: bool) -> Option<Arc<Group>> {
     let group = groups.get(name).ok();
-    group.filter(|group| knows_streams || group.stream().is_none())
+    group.filter(|group| !is_forgotten || group.stream().is_none())
 }
 
 impl Taken {

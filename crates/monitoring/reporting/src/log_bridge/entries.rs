@@ -47,7 +47,7 @@ impl LogsState {
 /// Keeps the published filters up to date, applies them, and publishes the summaries.
 pub(crate) async fn run(node: LogsPart) {
     let filters = published_filters::follow(node.clone(), |filters| node.state.admission.lock().follow(filters));
-    let messages = published_filters::read_messages(&node);
+    let messages = published_filters::read_own_messages(&node);
     let summaries = async {
         let mut ticks = every(SUMMARY_INTERVAL);
         loop {

@@ -4,7 +4,6 @@
 //! its alerts. So no node has to subscribe to `logging`, which would open a lane to every other.
 
 use std::num::NonZeroU32;
-use std::time::Duration;
 
 use bellwether_broker::Delivery;
 use bellwether_catalogue::Message;
@@ -12,13 +11,12 @@ use bellwether_catalogue::families::logging::{LogFilter, LogFilterAction};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_catalogue::tree::skimmed;
 use bellwether_catalogue::word::Word;
-use bellwether_mesh::{Feature, Mesh, ReplayFrom};
+use bellwether_mesh::ReplayFrom;
 use bellwether_message::{Draft, Instance, Pattern, Timestamp};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::audit::Change;
-use crate::context::RESUBSCRIBE_AFTER;
 use crate::log_bridge::LogsPart;
 use crate::rules::alert_book::Moment;
 use crate::rules::log_filter::{
@@ -30,8 +28,6 @@ pub(crate) const LOG_FILTERS: &str = "log_filters";
 /// Number of messages that are read again: as many as there can be filters in force.
 const REPLAYED: u32 = 256;
 const _: () = assert!(MAX_RULES == REPLAYED as usize);
-/// Minimum interval between two searches for nodes of the first release.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The published filters that a node knows of.
 #[derive(Debug, Default)]
@@ -144,46 +140,19 @@ pub(super) async fn follow(node: LogsPart, apply: impl Fn(Vec<PublishedFilter>) 
     }
 }
 
-/// Reads the filters that other nodes cannot share: filters that this node has published before its start and still
-/// has, and filters of nodes of the first release, while there are any.
-pub(super) async fn read_messages(node: &LogsPart) {
+/// Reads the filters that this node has published before its start and still has, since other nodes may not know them.
+pub(super) async fn read_own_messages(node: &LogsPart) {
     let broker = node.broker();
-    if broker.head(Instance::Logging) > 0 || broker.store(Instance::Logging).is_some() {
-        read_from(node, None).await;
+    if broker.head(Instance::Logging) == 0 && broker.store(Instance::Logging).is_none() {
+        return;
     }
-    let Some(mesh) = node.mesh() else {
-        return std::future::pending().await;
-    };
-    loop {
-        until_first_release(mesh, true).await;
-        tokio::select! {
-            () = read_from(node, Some(mesh)) => tokio::time::sleep(RESUBSCRIBE_AFTER).await,
-            () = until_first_release(mesh, false) => {}
-        }
-    }
-}
-
-/// Waits until there is a peer of the first release, or none.
-async fn until_first_release(mesh: &Mesh, is_there: bool) {
-    let mut members = mesh.watch_members();
-    while mesh.has_peer_without(Feature::SkipsUnknown) != is_there {
-        if members.changed().await.is_err() {
-            return std::future::pending().await;
-        }
-        tokio::time::sleep(SEARCH_INTERVAL).await;
-    }
-}
-
-/// Reads the messages about filters: of all nodes until the subscription ends, or without a mesh the messages that this
-/// node has kept.
-async fn read_from(node: &LogsPart, mesh: Option<&Mesh>) {
     let Ok(pattern) = Pattern::new(LogFilter::TYPE.topic) else {
         return;
     };
-    let (broker, supervisor) = (node.broker(), &node.supervisor);
+    let supervisor = &node.supervisor;
     let from = ReplayFrom::Last(REPLAYED);
     let subscribed =
-        bellwether_mesh::subscribe(broker, mesh, supervisor, Instance::Logging, vec![pattern], None, from).await;
+        bellwether_mesh::subscribe(broker, None, supervisor, Instance::Logging, vec![pattern], None, from).await;
     let mut subscription = match subscribed {
         Ok(subscription) => subscription,
         Err(err) => {
@@ -202,7 +171,7 @@ async fn read_from(node: &LogsPart, mesh: Option<&Mesh>) {
                     tracing::warn!(node = envelope.reporting_node(), %err, "log filter ignored");
                 }
             }
-            Delivery::Live(_) if mesh.is_none() => return,
+            Delivery::Live(_) => return,
             _ => {}
         }
     }

@@ -105,9 +105,6 @@ impl ServerContext {
                 "`{name}` is an instance; create a stream with another name for its topics"
             ));
         }
-        if let Some(node) = streams.earlier_member() {
-            return failed(format!("the node `{node}` runs an earlier release: update it first"));
-        }
         match streams.find(name).await.ok() {
             Some(known) if known.settings.additions.captures_from != view.created => {
                 return failed(format!(

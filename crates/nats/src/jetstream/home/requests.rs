@@ -22,12 +22,11 @@ use crate::subject::Naming;
 
 impl Call {
     /// Whether a request to create or change a stream is about a stream with a home. Such a stream takes the place of an
-    /// unused instance. While a member runs a release without such streams, a new stream is a view.
+    /// unused instance.
     pub(in crate::jetstream) fn is_for_home(&self) -> bool {
         match self.server.stream(self.request.stream()) {
-            Ok(Stream::Home(_)) => true,
-            Ok(Stream::View(view)) if !self.server.is_unused(&view) => false,
-            _ => !self.server.naming.shows_views() || self.server.node.streams().earlier_member().is_none(),
+            Ok(Stream::View(view)) => self.server.is_unused(&view),
+            Ok(Stream::Home(_)) | Err(_) => true,
         }
     }
 

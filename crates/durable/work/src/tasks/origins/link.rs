@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::tasks::LOG_TARGET;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, Mesh, NoWorkStream, WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
+use bellwether_mesh::{Lane, Mesh, WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
 use bellwether_message::{NodeId, Opener, StreamHeader};
 use bellwether_streams::StreamId;
 use bytes::{Bytes, BytesMut};
@@ -102,7 +102,6 @@ impl OriginLink {
     pub(super) async fn run(self: Arc<Self>, groups: Groups, mesh: Mesh) {
         let mut changes = groups.changes();
         let mut members = mesh.watch_members();
-        let mut is_unsupported = false;
         loop {
             changes.borrow_and_update();
             members.borrow_and_update();
@@ -121,27 +120,16 @@ impl OriginLink {
                 continue;
             }
             let opened = mesh.unless_away(&self.node, mesh.open_work_stream(&self.node, self.lane));
-            match opened.await.unwrap_or(Err(NoWorkStream::NotLinked)) {
-                Ok(stream) => {
-                    is_unsupported = false;
-                    self.outgoing.lock().is_up = true;
-                    // Workers would otherwise keep their capacity for jobs that were requested from a dead node.
-                    mesh.unless_away(&self.node, pin!(self.serve(&groups, &mesh, stream)))
-                        .await;
-                    self.on_closed(&groups);
-                }
-                Err(NoWorkStream::Unsupported) => {
-                    if !is_unsupported {
-                        tracing::warn!(target: LOG_TARGET, member = %self.node, "a node runs an earlier version: work groups get none of its messages");
-                    }
-                    is_unsupported = true;
-                    self.outgoing.lock().calls = Calls::default();
-                }
-                Err(NoWorkStream::NotLinked) => {}
+            if let Some(Ok(stream)) = opened.await {
+                self.outgoing.lock().is_up = true;
+                // Workers would otherwise keep their capacity for jobs that were requested from a dead node.
+                mesh.unless_away(&self.node, pin!(self.serve(&groups, &mesh, stream)))
+                    .await;
+                self.on_closed(&groups);
             }
             tokio::select! {
                 _ = members.changed() => {}
-                () = tokio::time::sleep(RETRY_AFTER), if !is_unsupported && !mesh.is_away(&self.node) => {}
+                () = tokio::time::sleep(RETRY_AFTER), if !mesh.is_away(&self.node) => {}
             }
         }
     }
