@@ -1,4 +1,4 @@
-//! What one node answers about its mesh. A route that its release lacks leaves its facts empty.
+//! What one node answers about its mesh.
 
 use std::collections::BTreeMap;
 
@@ -38,9 +38,9 @@ pub struct Roster {
 #[expect(missing_docs, reason = "each field is named after its route")]
 pub struct Lists {
     pub alerts: Vec<ListedAlert>,
-    /// Needed only if the node is of release 0.4.0 or earlier.
+    /// Not judged: `doctor` shows from them what is stored.
     pub instances: Vec<InstanceInfo>,
-    /// `None` if the node has not joined its mesh, or its release has no streams.
+    /// `None` if the node has not joined its mesh.
     pub streams: Option<Vec<ListedStream>>,
     pub services: ServiceList,
     pub processes: Vec<ListedProcess>,

@@ -68,12 +68,6 @@ fn expected(facts: &Facts) -> BTreeSet<&NodeId> {
         .iter()
         .filter(|member| member.zone.is_none());
     let mut further: BTreeSet<&NodeId> = remembered.map(|member| &member.node).collect();
-    // Earlier releases have no lives.
-    further.extend(
-        own.filter(|_| roster.lives.all.is_empty())
-            .into_iter()
-            .flat_map(|own| &own.missing_nodes),
-    );
     let near = facts
         .snapshots()
         .filter(|of| own.is_some_and(|own| own.zone == of.zone && own.node != of.node));
@@ -106,13 +100,8 @@ fn absence(facts: &Facts, node: &NodeId) -> Option<Problem> {
         }
         (_, None) => about(Kind::NodeFailure, node, format!("{node} is down")),
     };
-    let giving_up = match lives.all.is_empty() {
-        // A node of an earlier release cannot forget a member.
-        true => format!("ack {} --resolution retired", problem.key()),
-        false => format!("forget {node}"),
-    };
     Some(problem.remedy(format!(
-        "start {node}; if it is gone for good, run `bellwether {giving_up}`"
+        "start {node}; if it is gone for good, run `bellwether forget {node}`"
     )))
 }
 

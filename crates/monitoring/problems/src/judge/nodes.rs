@@ -8,15 +8,12 @@ use bellwether_message::views::{InstanceSnapshot, Snapshot};
 
 use crate::limits::BUFFER_NEARLY_FULL;
 use crate::words::shortened;
-use crate::{Check, Facts, Kind, Problem, own};
+use crate::{Check, Facts, Kind, Problem};
 
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     for report in facts.current_reports() {
         let of = &report.snapshot;
-        let mut problems = match &report.own_problems {
-            Some(reported) => reported.iter().map(read).collect(),
-            None => of_earlier_release(facts, of),
-        };
+        let mut problems = Vec::from_iter(report.own_problems.iter().flatten().map(read));
         problems.extend(storage(of));
         problems.extend(of.instances.iter().filter_map(|instance| buffer(of, instance)));
         if !of.former_names.is_empty() {
@@ -50,7 +47,7 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
 fn unread_alerts(facts: &Facts) -> Option<Problem> {
     let asked = facts.asked()?;
     let own = facts.reports.get(asked)?;
-    if own.own_problems.is_none() || own.ongoing_alerts.is_some() {
+    if own.ongoing_alerts.is_some() {
         return None;
     }
     let mut others = facts.current_reports().filter(|other| other.snapshot.node != *asked);
@@ -69,17 +66,6 @@ fn read(own: &OwnProblem) -> Problem {
             .remedy("run `bellwether doctor` of the release of that node"),
     };
     problem.severity(own.severity)
-}
-
-/// The own problems of a node that does not report their kinds. Nothing else recognises a problem by its words.
-fn of_earlier_release(facts: &Facts, of: &Snapshot) -> Vec<Problem> {
-    let disk = of.problems.iter().find_map(|text| text.strip_prefix("its disk "));
-    let mut found = Vec::from_iter(disk.map(|trouble| own::disk(&of.node, trouble, trouble.starts_with("is slow"))));
-    found.extend(own::deleted_jobs(&of.groups));
-    if facts.asked() == Some(&of.node) {
-        found.extend(own::files(&of.node, &facts.lists.instances));
-    }
-    found
 }
 
 fn storage(of: &Snapshot) -> impl Iterator<Item = Problem> {

@@ -1,11 +1,11 @@
 use bellwether_message::views::roster::LifeState;
-use bellwether_message::views::{OtherZone, Service, ServiceHost, ServiceStatus, Snapshot};
+use bellwether_message::views::{InstanceInfo, OtherZone, Service, ServiceHost, ServiceStatus, Snapshot};
 use bellwether_message::{NodeId, Timestamp};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::Check;
+use crate::{Check, own};
 
 const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -122,10 +122,6 @@ fn an_absent_member_counts_until_it_is_forgotten() {
     // After a power failure of all hosts, nobody has seen it go.
     facts.roster.lives.all.pop();
     facts.roster.joining.missing_members = read(json!([{"node": "c", "address": "10.0.0.3:7400"}]));
-    expect(&facts, "node_failure:c critical", (2, 3));
-    // A node of an earlier release.
-    (facts.roster.lives, facts.roster.joining) = Default::default();
-    snapshot(&mut facts, "a").missing_nodes.push(id("c"));
     expect(&facts, "node_failure:c critical", (2, 3));
 }
 
@@ -315,13 +311,14 @@ fn the_snapshot_of_another_node_shows_its_problems() {
 }
 
 #[test]
-fn the_files_of_an_earlier_release_are_judged_by_its_instances() {
+fn the_problems_of_files_name_their_instances() {
     let mut facts = mesh();
-    facts.reports.get_mut(&id("a")).unwrap().own_problems = None;
-    facts.lists.instances = read(json!([
+    let instances: Vec<InstanceInfo> = read(json!([
         {"instance": "audit", "max_payload_bytes": 1, "damaged_files": ["1-1.feed"], "copies_wanted": 1, "is_restoring": true},
         {"instance": "alerts", "max_payload_bytes": 1, "unknown_files": ["x.tar"], "copies_wanted": 1, "copies_behind": ["b"]},
     ]));
+    let reported = own::reported(own::files(&id("a"), &instances));
+    facts.reports.get_mut(&id("a")).unwrap().own_problems = Some(reported);
     assert_eq!(
         Vec::from_iter(judge(&facts).problems.iter().map(ToString::to_string)),
         [

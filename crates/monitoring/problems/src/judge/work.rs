@@ -41,15 +41,8 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
 
 fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
     let mut groups: BTreeMap<&str, GroupFigures> = BTreeMap::new();
-    for report in facts.current_reports() {
-        for (name, figures) in &report.snapshot.groups {
-            let mut figures = figures.clone();
-            if report.own_problems.is_none() {
-                // A node of an earlier release does not know which dead letters were sent again.
-                figures.dead_open = figures.dead_kept.max(Some(figures.dead));
-            }
-            groups.entry(name).or_default().add(&figures);
-        }
+    for (name, figures) in facts.snapshots().flat_map(|of| &of.groups) {
+        groups.entry(name).or_default().add(figures);
     }
     for (name, sum) in groups {
         if let Some(used) = sum.retention_used.filter(|used| *used >= RETENTION_WARNING) {
