@@ -136,13 +136,8 @@ def check_chart() -> None:
         rules = nodes.of("NetworkPolicy")[0]["spec"]["ingress"]
         opened = sum({"port": 7400, "protocol": "TCP"} in rule["ports"] for rule in rules)
         expect((nodes.settings.get("carry", False), opened) == (carry, 2 * carry), f"`carry` is {carry}: only carriers admit TCP 7400")
-    for tag in ("0.2.0", "0.3.0", "0.30.0", "latest"):
-        pinned = render(CHART, {"image": {"tag": tag}}, None)
-        expect(pinned.votes == (tag != "0.3.0"), f"the image {tag}: only 0.3 gets `stream_votes` turned off")
-        copy = None if tag in ("0.2.0", "0.3.0") else 300_000
-        expect(pinned.settings.get("copy_timeout_ms") == copy, f"the image {tag}: only new images get `copy_timeout_ms`")
-        history = None if copy is None else 256 << 20
-        expect(pinned.settings.get("history_bytes") == history, f"the image {tag}: only new images get `history_bytes`")
+    expect(bare.settings["copy_timeout_ms"] == 300_000, "a stopping node gets time for the copies of its streams")
+    expect(bare.settings["history_bytes"] == 256 << 20, "a node without a claim keeps 256 MiB of history")
     for size, settings, history in (("1500Mi", "", 150_000_000), ("1Ti", "", 1 << 30), ("4Gi", "history_bytes = 0", 0)):
         sized = render(CHART, {"storage": {"size": size}, "settings": settings}, None)
         expect(sized.settings.get("history_bytes") == history, f"a claim of {size} has {history} bytes of history")

@@ -36,13 +36,6 @@ has, and gets the default only if the cluster says that it does not exist yet.
 {{- end -}}
 {{- end }}
 
-{{- /* Not empty if the image's tag is a version 0.3, and `settings` has no key `stream_votes`, which a variable would override. */ -}}
-{{- define "bellwether.needsVolumeToVote" -}}
-{{- if not (regexMatch "(?m)^[ \t]*stream_votes[ \t]*=" (.Values.settings | default "")) -}}
-  {{- regexFind "^v?0[.]3([.-]|$)" (.Values.image.tag | default .Chart.AppVersion) -}}
-{{- end -}}
-{{- end }}
-
 {{- /* Seconds for which a stopping node may drain. With `--reuse-values`, keys that the installed chart lacked are missing. */ -}}
 {{- define "bellwether.drain" -}}
 {{- if or (include "bellwether.claim" .) .Values.ephemeral -}}
@@ -52,20 +45,20 @@ has, and gets the default only if the cluster says that it does not exist yet.
 {{- end -}}
 {{- end }}
 
-{{- /* Further seconds for copies of streams. Empty for ephemeral nodes, which have none, and for images before 0.5, which refuse the setting. */ -}}
+{{- /* Further seconds for copies of streams. Empty for ephemeral nodes, which have none. */ -}}
 {{- define "bellwether.copy" -}}
-{{- if not (or .Values.ephemeral (regexMatch "^v?0[.][1-4]([.-]|$)" (.Values.image.tag | default .Chart.AppVersion))) -}}
+{{- if not .Values.ephemeral -}}
   {{- int (dig "copy" 300 .Values.stopping) -}}
 {{- end -}}
 {{- end }}
 
 {{- /*
 Bytes of history: a tenth of the claim up to 1 GiB, or 256 MiB without a claim. A node may see the whole disk of its host in place
-of its volume. Empty if `settings` has the key, and for images before 0.5, which refuse it.
+of its volume. Empty if `settings` has the key.
 */ -}}
 {{- define "bellwether.history" -}}
 {{- $isSet := regexMatch "(?m)^\\s*[\"']?history_bytes" (.Values.settings | default "") -}}
-{{- if not (or $isSet (regexMatch "^v?0[.][1-4]([.-]|$)" (.Values.image.tag | default .Chart.AppVersion))) -}}
+{{- if not $isSet -}}
   {{- with include "bellwether.claim" . -}}
     {{- $size := toString (fromJson .).size -}}
     {{- $unit := get (dict "k" 1e3 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15) (regexFind "[kKMGTP]" $size) | default 1 -}}
@@ -77,8 +70,8 @@ of its volume. Empty if `settings` has the key, and for images before 0.5, which
 {{- end }}
 
 {{- define "bellwether.noVolumes" -}}
-These pods have no volumes. Streams, buckets and processes outlast a rollout only if they have copies, which needs three pods and an
-image from 0.4 on. They are lost if all pods stop. Jobs of plain topics and other messages on disk are deleted with their pod.
+These pods have no volumes. Streams, buckets and processes outlast a rollout only if they have copies, which needs three pods.
+They are lost if all pods stop. Jobs of plain topics and other messages on disk are deleted with their pod.
 {{- if eq .Values.kind "DaemonSet" }}
 For volumes, install with `kind: StatefulSet`.
 {{- else }}

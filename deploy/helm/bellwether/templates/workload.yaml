@@ -135,11 +135,6 @@ spec:
               value: $(POD_IP)
             - name: SECRET_KEY_BASE_FILE
               value: /etc/bellwether/secret/secret
-            {{- if and (not $claim) (include "bellwether.needsVolumeToVote" .) }}
-            # A voter of 0.3 stops without asking whether its streams can do without it.
-            - name: BELLWETHER_STREAM_VOTES
-              value: "false"
-            {{- end }}
             {{- if .Values.domainFromZone }}
             - name: BELLWETHER_DOMAIN
               valueFrom:
