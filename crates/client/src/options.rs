@@ -126,7 +126,7 @@ impl Options {
         self
     }
 
-    /// Asks the node to slow batches down at the client's rate limit. Nodes up to 0.4 refuse the messages all the same.
+    /// Asks the node to slow batches down at the client's rate limit.
     #[doc(hidden)]
     pub fn slow_down(mut self) -> Self {
         self.slows_down = true;

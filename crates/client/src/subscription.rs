@@ -102,7 +102,7 @@ impl Subscribe {
         self
     }
 
-    /// Sets the nodes whose messages it receives. Default: the whole mesh. An older node refuses any other scope.
+    /// Sets the nodes whose messages it receives. Default: the whole mesh.
     pub fn scope(mut self, scope: SubscriptionScope) -> Self {
         self.scope = scope;
         self

@@ -117,21 +117,7 @@ impl NodeOptions {
 
     /// Connects to the node, and sends a single request.
     pub(crate) fn ask(&self, method: Method, path_and_query: &str, body: impl Into<Bytes>) -> Result<Answer, Failure> {
-        self.ask_with(method, path_and_query, body, |err, _| err.into())
-    }
-
-    /// Connects to the node, and sends a single request. `failure` puts the error of the request into words.
-    pub(crate) fn ask_with(
-        &self,
-        method: Method,
-        path_and_query: &str,
-        body: impl Into<Bytes>,
-        failure: fn(CallError, &Client) -> Failure,
-    ) -> Result<Answer, Failure> {
-        self.with_client(async |client| {
-            let answer = self.send(&client, method, path_and_query, body).await;
-            answer.map_err(|err| failure(err, &client))
-        })
+        self.with_client(async |client| Ok(self.send(&client, method, path_and_query, body).await?))
     }
 
     /// Sends a single `POST` request without a body, whose answer may take up to `timeout`.

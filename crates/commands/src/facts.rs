@@ -1,4 +1,4 @@
-//! Asks a node of any release for the facts that the judge needs.
+//! Asks a node for the facts that the judge needs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,12 +20,12 @@ pub(crate) async fn roster(client: &Client) -> Result<Roster, CallError> {
 pub(crate) async fn roster_of(client: &Client, members: Vec<ListedMember>) -> Result<Roster, CallError> {
     Ok(Roster {
         lives: Lives {
-            all: if_known(client, "/v1/lives").await?,
+            all: if_joined(client, "/v1/lives").await?,
             zone: own_row(&members).and_then(|own| own.zone.clone()),
             at: Timestamp::now(),
         },
-        joining: if_known(client, "/v1/joining").await?,
-        seeds: if_known(client, "/v1/seeds").await?,
+        joining: if_joined(client, "/v1/joining").await?,
+        seeds: if_joined(client, "/v1/seeds").await?,
         members,
     })
 }
@@ -46,15 +46,15 @@ pub(crate) fn seed_problems(seeds: &[Seed], lives: &Lives, is_for_people: bool) 
 pub(crate) async fn lists(client: &Client) -> Lists {
     let mut lists = Lists::default();
     lists.instances = lists.or_unread(Check::Storage, client.instances().await);
-    lists.streams = lists.or_unread(Check::Streams, if_known(client, "/v1/streams").await);
-    lists.processes = lists.or_unread(Check::Processes, if_known(client, "/v1/processes").await);
-    lists.endpoints = lists.or_unread(Check::Endpoints, if_known(client, "/v1/endpoints").await);
+    lists.streams = lists.or_unread(Check::Streams, if_joined(client, "/v1/streams").await);
+    lists.processes = lists.or_unread(Check::Processes, if_joined(client, "/v1/processes").await);
+    lists.endpoints = lists.or_unread(Check::Endpoints, if_joined(client, "/v1/endpoints").await);
     let services = if lists.may_have_unrouted() {
         "/v1/services"
     } else {
         "/v1/services?brief"
     };
-    lists.services = lists.or_unread(Check::Services, if_known(client, services).await);
+    lists.services = lists.or_unread(Check::Services, if_joined(client, services).await);
     let subscriptions = subscriptions(client, &mut lists).await;
     lists.subscriptions = lists.or_unread(Check::Subscriptions, subscriptions);
     let alerts = client.get_available("/v1/alerts?state=all").await;
@@ -81,7 +81,8 @@ async fn subscriptions(
         subscriptions: Vec<ListedSubscription>,
     }
 
-    let (summaries, mut all): (Vec<Summary>, _) = (if_known(client, "/v1/subscription_health").await?, BTreeMap::new());
+    let (summaries, mut all): (Vec<Summary>, _) =
+        (if_joined(client, "/v1/subscription_health").await?, BTreeMap::new());
     for summary in summaries.into_iter().filter(|of| of.degraded > 0 || of.failed > 0) {
         let path = Path::new("/v1/subscription_health").segment(&summary.store);
         let (store, is_complete): (Store, _) = client.get_available(&path).await?;
@@ -93,10 +94,10 @@ async fn subscriptions(
     Ok(all)
 }
 
-/// Empty if the release of the node lacks the route, or the node has not joined its mesh, which is a problem of its own.
-async fn if_known<T: DeserializeOwned + Default>(client: &Client, path: &str) -> Result<T, CallError> {
+/// Empty if the node has not joined its mesh, which is a problem of its own.
+async fn if_joined<T: DeserializeOwned + Default>(client: &Client, path: &str) -> Result<T, CallError> {
     match client.get(path).await {
-        Err(err) if matches!(err.reason(), Some("unknown_path" | "not_joined")) => Ok(T::default()),
+        Err(err) if err.reason() == Some("not_joined") => Ok(T::default()),
         answer => answer,
     }
 }

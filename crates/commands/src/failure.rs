@@ -110,6 +110,9 @@ impl From<CallError> for Failure {
             CallError::Unreachable { .. } => {
                 failure.hint("Is one running? Start it with `bellwether start`, or name another with --node.")
             }
+            _ if err.reason() == Some("unknown_path") => {
+                failure.hint("The node may run an earlier release than this command: upgrade it, or use the command of its release.")
+            }
             _ => failure,
         }
     }

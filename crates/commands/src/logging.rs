@@ -37,26 +37,6 @@ const LEVELS: [(&str, &[&str]); 6] = [
 /// Modules without `_` in their name that log something.
 const MODULES: [&str; 4] = ["bellwether", "chitchat", "quinn", "rustls"];
 
-/// The modules that released filters name are in these folders of their crates.
-const FOLDERS: [(&str, &str); 4] = [
-    ("bellwether::", "messaging durable monitoring"),
-    ("bellwether_mesh::", "members network linking feeds subscribing"),
-    ("bellwether_gateway::", "http messaging durable monitoring operating"),
-    (
-        "bellwether_commands::commands::",
-        "messaging durable monitoring operating",
-    ),
-];
-/// Modules that released filters name below another module, with their present paths.
-const MOVED: [(&str, &str); 6] = [
-    ("bellwether::node::starting", "bellwether::messaging::starting"),
-    ("bellwether::node::subscribing", "bellwether::messaging::subscribing"),
-    ("bellwether::storage::uncaptured", "bellwether::durable::uncaptured"),
-    ("bellwether::members::inventory", "bellwether::durable::inventory"),
-    ("bellwether::members::kept", "bellwether::durable::kept"),
-    ("bellwether::members::retiring", "bellwether::durable::retiring"),
-];
-
 /// Replaces the log filter. Static, since a process has only one log.
 static RELOAD_FILTER: OnceLock<Box<dyn Fn(EnvFilter) -> anyhow::Result<()> + Send + Sync>> = OnceLock::new();
 
@@ -85,32 +65,7 @@ pub(crate) fn start(default: &str) -> Result<(), Failure> {
 
 /// Parses a log filter. Empty text is an error.
 pub(crate) fn parse(text: &str) -> anyhow::Result<EnvFilter> {
-    Ok(EnvFilter::try_new(with_present_paths(&normalize(text)?))?)
-}
-
-/// Adds to each directive that names a module as released filters do a directive with the present path.
-fn with_present_paths(filter: &str) -> String {
-    let mut directives = Vec::from_iter(
-        filter
-            .split(',')
-            .map(|it| it.split_at(it.find(['[', '=']).unwrap_or(it.len()))),
-    );
-    // Of two directives with the same path the last counts, which has to be that of the longer module.
-    directives.sort_by_key(|(module, _)| module.len());
-    let mut all = vec![filter.to_owned()];
-    for (module, rest) in directives {
-        for (root, folders) in FOLDERS {
-            let below = module.strip_prefix(root).into_iter();
-            all.extend(below.flat_map(|below| folders.split(' ').map(move |it| format!("{root}{it}::{below}{rest}"))));
-        }
-        for (released, present) in MOVED {
-            // A directive selects all modules whose paths begin with its text.
-            let has_lost = released.starts_with(module) && !present.starts_with(module);
-            let below = module.strip_prefix(released).or(has_lost.then_some(""));
-            all.extend(below.map(|below| format!("{present}{below}{rest}")));
-        }
-    }
-    all.join(",")
+    Ok(EnvFilter::try_new(normalize(text)?)?)
 }
 
 /// Applies the filter from a node's configuration, or the default if it has none.
@@ -185,47 +140,6 @@ mod tests {
         ] {
             assert_eq!(normalize(text).unwrap(), normalized, "{text}");
             assert!(EnvFilter::try_new(normalized).is_ok(), "{text}");
-        }
-    }
-
-    #[test]
-    fn released_filters_select_the_same_lines() {
-        use tracing::{Level, event_enabled};
-        use tracing_subscriber::layer::SubscriberExt;
-
-        for (text, expected) in [
-            ("bellwether_mesh::links=debug", "links"),
-            ("info,bellwether_mesh::links[{peer}]=debug", ""),
-            ("bellwether_mesh=debug,bellwether_mesh::dial=warn", "links"),
-            ("bellwether_mesh::linking=debug", "links dial"),
-            ("bellwether::storage", "storage uncaptured"),
-            (
-                "bellwether::storage::uncaptured=warn,bellwether::storage=debug",
-                "storage",
-            ),
-            (
-                "bellwether_gateway::socket::work=debug,bellwether_commands::commands::start=debug",
-                "socket start",
-            ),
-        ] {
-            let subscriber = tracing_subscriber::registry().with(parse(text).unwrap());
-            let selected = tracing::subscriber::with_default(subscriber, || {
-                [
-                    event_enabled!(target: "bellwether_mesh::linking::links", Level::DEBUG).then_some("links"),
-                    event_enabled!(target: "bellwether_mesh::linking::dial", Level::DEBUG).then_some("dial"),
-                    event_enabled!(target: "bellwether::messaging::storage", Level::DEBUG).then_some("storage"),
-                    event_enabled!(target: "bellwether::durable::uncaptured", Level::DEBUG).then_some("uncaptured"),
-                    event_enabled!(target: "bellwether_gateway::messaging::socket::work", Level::DEBUG)
-                        .then_some("socket"),
-                    event_enabled!(target: "bellwether_commands::commands::operating::start", Level::DEBUG)
-                        .then_some("start"),
-                ]
-            });
-            assert_eq!(
-                Vec::from_iter(selected.into_iter().flatten()).join(" "),
-                expected,
-                "{text}"
-            );
         }
     }
 

@@ -26,13 +26,9 @@ impl TagOptions {
     /// Watches the members with these tags; if there are `hosts`, only those.
     pub(crate) async fn watch_members(&self, client: &Client, hosts: &[String]) -> Result<MemberWatch, Failure> {
         let hosts = (!hosts.is_empty()).then(|| hosts.join(","));
-        let watch = client
+        Ok(client
             .watch_members(hosts.as_deref(), self.parameter().as_deref())
-            .await;
-        watch.map_err(|err| match err.reason() {
-            Some("unknown_path") => Failure::new("the node is too old to watch its members: upgrade and restart it"),
-            _ => err.into(),
-        })
+            .await?)
     }
 
     /// Whether a host with these tags is selected.

@@ -28,12 +28,12 @@ pub(crate) mod tests {
 
     #[test]
     fn urgent_problems_come_first_and_the_space_of_a_home_once() {
-        let of_earlier_release = json!({"stream": "old", "home": "b", "problem": "it is away"});
+        let with_only_a_reason = json!({"stream": "old", "home": "b", "problem": "it is away"});
         let streams = [
             troubled("small", 1, "low_space", "warning"),
             troubled("large", 9, "low_space", "warning"),
             troubled("bad", 2, "damaged", "critical"),
-            serde_json::from_value(of_earlier_release).unwrap(),
+            serde_json::from_value(with_only_a_reason).unwrap(),
         ];
         let expected = [
             "the stream old cannot be used: it is away. To do: see the log of b",

@@ -61,7 +61,7 @@ fn events_are_appended_under_a_condition_and_read_again() {
 }
 
 #[test]
-fn a_node_of_an_earlier_release_is_named() {
+fn a_path_that_the_node_lacks_gets_a_hint_at_its_release() {
     let (url, script) = FakeNode::run(|listener| {
         let mut connection = accept(listener);
         read_request(&mut connection).unwrap();
@@ -70,5 +70,8 @@ fn a_node_of_an_earlier_release_is_named() {
     });
     let list = run(&["--node", &url, "streams"]);
     script.join().unwrap();
-    list.expect_failure(1, &[&format!("the node at {url} runs an earlier release"), "update it"]);
+    list.expect_failure(
+        1,
+        &["nothing is at /v1/streams", "may run an earlier release", "upgrade it"],
+    );
 }

@@ -76,19 +76,6 @@ defmodule Bellwether.ReadinessTest do
     assert {:error, %Error{reason: :denied, waiting_for: ["db"]}} = await_ready([:db], :infinity)
   end
 
-  test "a node without the route is named as the cause" do
-    path = Path.join(folder(), "http.sock")
-    {:ok, listener} = :gen_tcp.listen(0, [:binary, ifaddr: {:local, path}, active: false])
-    pubsub(%{url: "unix:" <> path}, patterns: [])
-    task = Task.async(fn -> await_ready([:db], :infinity) end)
-    {:ok, socket} = :gen_tcp.accept(listener)
-    {:ok, "GET /v1/subsystems?" <> _} = :gen_tcp.recv(socket, 0)
-    body = ~s({"error":"there is no such path","reason":"unknown_path"})
-    :ok = :gen_tcp.send(socket, "HTTP/1.1 404 Not Found\r\ncontent-length: #{byte_size(body)}\r\n\r\n#{body}")
-    assert {:error, %Error{reason: :unsupported, message: message}} = Task.await(task, :infinity)
-    assert message =~ "does not track subsystems (it has no /v1/subsystems): upgrade it"
-  end
-
   test "the wait needs no adapter" do
     node = one()
     report(node, :ready, :db)

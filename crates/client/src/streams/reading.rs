@@ -62,7 +62,7 @@ pub struct StreamPage {
     pub removed: Option<Removal>,
     /// The number of the last message, if the read has begun after a higher one. That may be of another stream.
     pub beyond_end: Option<u64>,
-    /// To be kept with the position, for [`ReadStream::resume_after`]. Nodes of earlier releases send none.
+    /// To be kept with the position, for [`ReadStream::resume_after`].
     pub lineage: Option<String>,
 }
 

@@ -61,7 +61,7 @@ defmodule Bellwether.Courier do
       {:error, %Error{reason: :no_token} = error} ->
         state |> pause(error) |> call(call)
 
-      # Not repeated: nodes up to 0.4.0 ignore the idempotency key of a helper.
+      # Not repeated: the route of a helper takes no `first_attempt`, so a node that has restarted could publish it twice.
       {:error, error} ->
         words = "the message may or may not be published: #{error.message}"
         on_refusal(state, call, Error.new(:unknown_outcome, words))

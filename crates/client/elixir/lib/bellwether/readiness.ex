@@ -81,18 +81,12 @@ defmodule Bellwether.Readiness do
       case {status, JSON.decode(body)} do
         {200, {:ok, %{"ready" => true}}} -> :ready
         {200, {:ok, %{"ready" => false, "waiting_for" => names}}} when is_list(names) -> {:waiting_for, names}
-        {404, {:ok, %{"reason" => "unknown_path"}}} -> {:error, unsupported(address)}
         _ when status == 429 or status >= 500 -> {:away, Error.from_response(status, body)}
         _ -> {:error, Error.from_response(status, body)}
       end
     else
       {:error, error} -> {:away, error}
     end
-  end
-
-  defp unsupported(address) do
-    words = "the node at #{inspect(address.text)} does not track subsystems (it has no /v1/subsystems): upgrade it"
-    Error.new(:unsupported, words)
   end
 
   defp left(%{deadline: :infinity}, max_ms), do: max_ms

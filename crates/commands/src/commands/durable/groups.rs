@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use crate::arguments;
 use crate::ask::{Answer, Fields, Method, NodeOptions, given, print_fields, print_table};
-use crate::commands::durable::streams;
 use crate::commands::messaging::sub::pairs;
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
@@ -273,7 +272,7 @@ impl Groups {
                 true => client.outcome_through(group.as_str(), number, within).await,
                 false => client.outcome(group.as_str(), number, within).await,
             };
-            outcome.map_err(|err| streams::failure(err, &client))
+            Ok(outcome?)
         })?;
         let what = if is_through { "a message up to" } else { "message" };
         match (outcome, self.node.format()) {

@@ -5,15 +5,11 @@ use std::time::Duration;
 use bellwether_client::{BucketChange, BucketHandle, BucketValue, Client, Path};
 use bellwether_message::NodeId;
 use bellwether_text::quantity::Unit;
-use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::streams::{
-    age, copies, failure, is_outdated, keep_default_copies, limit, outdated, print_settings, print_with_problems,
-    with_home,
-};
-use crate::ask::{Answer, Fields, Method, NodeOptions, given};
+use super::streams::{age, copies, keep_default_copies, limit, print_settings, print_with_problems, with_home};
+use crate::ask::{Fields, Method, NodeOptions, given};
 use crate::commands::messaging::request::write_payload;
 use crate::commands::messaging::subscribe::notice::print_cut;
 use crate::duration;
@@ -26,7 +22,7 @@ const PATH: &str = "/v1/kv";
 const COLUMNS: Columns = Columns("BUCKET HISTORY VALUES BYTES HOME");
 /// The fields shown of one bucket, in this order.
 const SHOWN: &str = "bucket home created_at history max_age_ms max_bytes copies default_copies failover term voters values bytes problem";
-/// The settings that a node removes if a request leaves them out. Earlier releases do so with all four.
+/// The settings of a bucket that are sent back with a change, since a node removes some that a request leaves out.
 const SETTINGS: [&str; 4] = ["history", "max_age_ms", "max_bytes", "copies"];
 
 /// Keep the newest value of each key in buckets: set, get, watch
@@ -135,7 +131,7 @@ struct Set {
 impl Kv {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
-            None | Some(Action::List) => print_with_problems(&self.ask(Method::Get, PATH, "")?, COLUMNS),
+            None | Some(Action::List) => print_with_problems(&self.node.ask(Method::Get, PATH, "")?, COLUMNS),
             Some(Action::Create(create)) => self.create(create),
             Some(Action::Set(set)) => self.set(set),
             Some(Action::Get { bucket, key, stale }) => self.get(bucket, key, *stale),
@@ -148,7 +144,7 @@ impl Kv {
             Some(Action::Unset { bucket, key, purge, .. }) => {
                 let mut query = path_of(bucket).segment("keys").segment(key).query();
                 query.add_given("purge", purge.then_some("true"));
-                let answer = self.ask(Method::Delete, &query, "")?;
+                let answer = self.node.ask(Method::Delete, &query, "")?;
                 let removed = answer.parse::<Value>()?;
                 super::streams::warn_of_remainders(&removed);
                 match removed["removed"] == true {
@@ -157,23 +153,19 @@ impl Kv {
                 }
             }
             Some(Action::Read { bucket, keys, stale }) => self.node.with_client(async |client| {
-                let values = reader(&client, bucket, *stale).read(keys).await;
+                let values = reader(&client, bucket, *stale).read(keys).await?;
                 let mut output = Output::stdout();
-                for value in values.map_err(|err| failure(err, &client))? {
+                for value in values {
                     self.line(&mut output, &BucketChange::Set(value))?;
                 }
                 output.flush()
             }),
             Some(Action::Watch { bucket, count }) => self.watch(bucket, *count),
             Some(Action::Delete { bucket }) => {
-                let answer = self.ask(Method::Delete, &path_of(bucket), "")?;
+                let answer = self.node.ask(Method::Delete, &path_of(bucket), "")?;
                 answer.print_as(format_args!("deleted {bucket}"))
             }
         }
-    }
-
-    fn ask(&self, method: Method, path_and_query: &str, body: impl Into<Bytes>) -> Result<Answer, Failure> {
-        self.node.ask_with(method, path_and_query, body, failure)
     }
 
     fn create(&self, create: &Create) -> Result<(), Failure> {
@@ -196,8 +188,7 @@ impl Kv {
                 with_home(path_of(&create.bucket), create.home.as_ref()),
                 Value::from(settings),
             );
-            let answer = self.node.send(&client, Method::Put, &path, body.to_string()).await;
-            answer.map_err(|err| failure(err, &client))
+            Ok(self.node.send(&client, Method::Put, &path, body.to_string()).await?)
         })?;
         answer.print(|| print_settings(&answer.parse()?, SHOWN))
     }
@@ -229,10 +220,7 @@ impl Kv {
                 Some(revision) => settings.set_if(key, *revision, value).await,
                 None => settings.set(key, value).await.map(Some),
             };
-            changed.map_err(|err| match err.call() {
-                Some(call) if is_outdated(call) => outdated(&client, "streams"),
-                _ => err.into(),
-            })
+            Ok(changed?)
         })?;
         let changed = changed.ok_or_else(|| other_revision(bucket, key))?;
         let json = json!({"key": key, "revision": changed});
@@ -240,10 +228,9 @@ impl Kv {
     }
 
     fn get(&self, bucket: &str, key: &str, is_stale: bool) -> Result<(), Failure> {
-        let found = self.node.with_client(async |client| {
-            let found = reader(&client, bucket, is_stale).get(key).await;
-            found.map_err(|err| failure(err, &client))
-        })?;
+        let found = self
+            .node
+            .with_client(async |client| Ok(reader(&client, bucket, is_stale).get(key).await?))?;
         let value = found.ok_or_else(|| no_value(bucket, key))?;
         let mut output = Output::stdout();
         match self.node.format() {
@@ -259,7 +246,7 @@ impl Kv {
                 // That error names the stream. One for the list of keys names the bucket, and needs the same right.
                 Err(err) if err.reason() != Some("denied") => {
                     let keys: Result<Value, _> = client.get(&path_of(bucket).segment("keys")).await;
-                    return Err(failure(keys.err().unwrap_or(err), &client));
+                    return Err(keys.err().unwrap_or(err).into());
                 }
                 opened => opened?,
             };

@@ -5,12 +5,11 @@ use std::time::Duration;
 use bellwether::processes::{Attempt, MAX_LISTED_RUNS, Run, RunState};
 use bellwether_client::{CallError, Client, Path};
 use bellwether_message::Timestamp;
-use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::streams::{failure_about, print_settings};
+use super::streams::print_settings;
 use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
@@ -113,9 +112,9 @@ enum With {
 impl Processes {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
-            None | Some(Action::List) => self.ask(Method::Get, PATH, "")?.print_list(COLUMNS),
+            None | Some(Action::List) => self.node.ask(Method::Get, PATH, "")?.print_list(COLUMNS),
             Some(Action::Set { process, definition }) => {
-                print_process(&self.ask(Method::Put, &path_of(process), definition.read_json()?)?)
+                print_process(&self.node.ask(Method::Put, &path_of(process), definition.read_json()?)?)
             }
             Some(Action::Show {
                 process,
@@ -124,13 +123,13 @@ impl Processes {
                 exact,
             }) => match run {
                 Some(run) => self.show(process, run, wait.unwrap_or_default(), *exact),
-                None => print_process(&self.ask(Method::Get, &path_of(process), "")?),
+                None => print_process(&self.node.ask(Method::Get, &path_of(process), "")?),
             },
             Some(Action::Runs { process, stuck, max }) => {
                 let mut query = path_of(process).segment("runs").query();
                 query.add("max", &max.to_string());
                 query.add_given("state", stuck.then_some("stuck"));
-                let answer = self.ask(Method::Get, &query, "")?;
+                let answer = self.node.ask(Method::Get, &query, "")?;
                 if answer.parse::<Vec<Value>>()?.len() == *max as usize {
                     print_stderr(format_args!("there may be more than these {max} runs"));
                 }
@@ -146,15 +145,10 @@ impl Processes {
             Some(Action::Delete { process, force }) => {
                 let mut query = path_of(process).query();
                 query.add_given("force", force.then_some("true"));
-                let answer = self.ask(Method::Delete, &query, "")?;
+                let answer = self.node.ask(Method::Delete, &query, "")?;
                 answer.print_as(format_args!("deleted {process}"))
             }
         }
-    }
-
-    fn ask(&self, method: Method, path_and_query: &str, body: impl Into<Bytes>) -> Result<Answer, Failure> {
-        let failure = |err, client: &Client| failure_about("processes", err, client);
-        self.node.ask_with(method, path_and_query, body, failure)
     }
 
     fn show(&self, process: &str, run: &str, wait: Duration, is_exact: bool) -> Result<(), Failure> {
@@ -171,7 +165,7 @@ impl Processes {
                         tokio::time::sleep(Duration::from_millis(200)).await;
                         continue;
                     }
-                    answer => answer.map_err(|err| failure_about("processes", err, &client))?,
+                    answer => answer?,
                 };
                 let run: Run = answer.parse()?;
                 if left <= MAX_WAIT || !matches!(run.state, RunState::Running | RunState::Undoing) {
@@ -185,9 +179,7 @@ impl Processes {
     async fn continue_runs(&self, process: &str, with: With, runs: &[String], is_exact: bool) -> Result<(), Failure> {
         let client = self.node.connect().await?;
         let runs = match runs {
-            [] => stuck_runs(&client, process)
-                .await
-                .map_err(|err| failure_about("processes", err, &client))?,
+            [] => stuck_runs(&client, process).await?,
             runs => runs.to_vec(),
         };
         let with = with.to_possible_value().map(|with| with.get_name().to_owned());
@@ -205,7 +197,7 @@ impl Processes {
                     failed += 1;
                     print_stderr(err);
                 }
-                Err(err) => return Err(failure_about("processes", err, &client)),
+                Err(err) => return Err(err.into()),
             }
         }
         match (failed, runs.len()) {

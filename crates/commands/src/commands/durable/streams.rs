@@ -5,7 +5,7 @@ mod moving;
 use std::time::Duration;
 
 use bellwether::streams::{MAX_COPIES, StreamName};
-use bellwether_client::{AppendError, CallError, Client, Expect, Path, Removal, StreamItem, StreamMessage};
+use bellwether_client::{AppendError, Client, Expect, Path, Removal, StreamItem, StreamMessage};
 use bellwether_message::views::stream::{Failover, ListedStream, states};
 use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, NodeId, Pattern, Topic};
 use bellwether_text::quantity::{self, Unit};
@@ -252,9 +252,9 @@ struct Purge {
 impl Streams {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
-            None | Some(Action::List) => print_with_problems(&self.ask(Method::Get, PATH)?, COLUMNS),
+            None | Some(Action::List) => print_with_problems(&self.node.ask(Method::Get, PATH, "")?, COLUMNS),
             Some(Action::Show { stream }) => {
-                let answer = self.ask(Method::Get, &path_of(stream.as_str()))?;
+                let answer = self.node.ask(Method::Get, &path_of(stream.as_str()), "")?;
                 print_stream(&answer)?;
                 print_warnings(stream_list::warnings(&[answer.parse()?]));
                 Ok(())
@@ -270,14 +270,10 @@ impl Streams {
                 print_stream(&self.node.post_with_timeout(&path, MOVED_WITHIN)?)
             }
             Some(Action::Delete { stream }) => {
-                let answer = self.ask(Method::Delete, &path_of(stream.as_str()))?;
+                let answer = self.node.ask(Method::Delete, &path_of(stream.as_str()), "")?;
                 answer.print_as(format_args!("deleted {stream}"))
             }
         }
-    }
-
-    fn ask(&self, method: Method, path_and_query: &str) -> Result<Answer, Failure> {
-        self.node.ask_with(method, path_and_query, "", failure)
     }
 
     fn create(&self, create: &Create) -> Result<(), Failure> {
@@ -299,7 +295,7 @@ impl Streams {
                     )
                     .await
                 }
-                Err(err) => Err(failure(err, &client)),
+                Err(err) => Err(err.into()),
             }
         })
     }
@@ -307,8 +303,7 @@ impl Streams {
     /// Changes the settings that are given, and keeps the others.
     fn change(&self, set: &Set) -> Result<(), Failure> {
         self.node.with_client(async |client| {
-            let known = client.get(&path_of(set.stream.as_str())).await;
-            let mut settings: Fields = known.map_err(|err| failure(err, &client))?;
+            let mut settings: Fields = client.get(&path_of(set.stream.as_str())).await?;
             keep_default_copies(&mut settings);
             settings.extend(set.limits.fields());
             if !set.patterns.is_empty() {
@@ -320,8 +315,7 @@ impl Streams {
 
     async fn put(&self, client: &Client, path: &str, settings: Fields) -> Result<(), Failure> {
         let body = Value::from(settings).to_string();
-        let answer = self.node.send(client, Method::Put, path, body).await;
-        print_stream(&answer.map_err(|err| failure(err, client))?)
+        print_stream(&self.node.send(client, Method::Put, path, body).await?)
     }
 
     fn append(&self, append: &Append) -> Result<(), Failure> {
@@ -330,7 +324,7 @@ impl Streams {
             client.reach().await?;
             let stream = client.stream(append.stream.as_str());
             let appended = stream.append(append.expect, &[event]).await;
-            appended.map_err(|err| append.failure(err, &client))
+            appended.map_err(|err| append.failure(err))
         })?;
         let (number, version) = (appended.number, appended.version);
         let fields = given([
@@ -362,7 +356,7 @@ impl Streams {
                 selected = selected.stale();
             }
             if read.follow {
-                let mut reader = selected.follow().await.map_err(|err| failure(err, &client))?;
+                let mut reader = selected.follow().await?;
                 while printer.remaining != Some(0) {
                     let mut next = reader.received_item();
                     if next.is_none() {
@@ -382,7 +376,7 @@ impl Streams {
                 return printer.output.flush();
             }
             loop {
-                let page = selected.next_page().await.map_err(|err| failure(err, &client))?;
+                let page = selected.next_page().await?;
                 page.removed.into_iter().for_each(warn_of_removal);
                 page.beyond_end.into_iter().for_each(|last| read.warn_of_end(last));
                 for event in &page.messages {
@@ -400,7 +394,7 @@ impl Streams {
         query.add_given("pattern", purge.pattern.as_ref().map(Pattern::as_str));
         query.add_given("through", purge.through.map(|number| number.to_string()).as_deref());
         query.add_given("damaged", purge.damaged.then_some("true"));
-        let answer = self.ask(Method::Delete, &query)?;
+        let answer = self.node.ask(Method::Delete, &query, "")?;
         let purged = answer.parse::<Value>()?;
         warn_of_remainders(&purged);
         answer.print_as(format_args!("removed {} events", purged["purged"]))
@@ -419,12 +413,9 @@ impl Append {
         Ok(event)
     }
 
-    fn failure(&self, err: AppendError, client: &Client) -> Failure {
+    fn failure(&self, err: AppendError) -> Failure {
         match err {
-            AppendError::Publish { source } => match source.call() {
-                Some(call) if is_outdated(call) => outdated(client, "streams"),
-                _ => source.into(),
-            },
+            AppendError::Publish { source } => source.into(),
             AppendError::WrongVersion { words, .. } => {
                 let (stream, topic) = (&self.stream, &self.topic);
                 let hint = format!("`bellwether streams read {stream} '{topic}'` shows the events that are there.");
@@ -570,30 +561,6 @@ pub(super) fn print_settings(answer: &Value, shown: &str) -> Result<(), Failure>
         }
     }
     print_fields(&fields, shown)
-}
-
-/// The failure of a request about streams or buckets. A node of an earlier release has no such path.
-pub(super) fn failure(err: CallError, client: &Client) -> Failure {
-    failure_about("streams", err, client)
-}
-
-/// The failure of a request about a `feature` that earlier releases lack.
-pub(super) fn failure_about(feature: &str, err: CallError, client: &Client) -> Failure {
-    match is_outdated(&err) {
-        true => outdated(client, feature),
-        false => err.into(),
-    }
-}
-
-pub(super) fn is_outdated(err: &CallError) -> bool {
-    err.reason() == Some("unknown_path")
-}
-
-pub(super) fn outdated(client: &Client, feature: &str) -> Failure {
-    let node = client.node();
-    Failure::new(format!(
-        "the node at {node} runs an earlier release, which has no {feature}: update it"
-    ))
 }
 
 #[cfg(test)]

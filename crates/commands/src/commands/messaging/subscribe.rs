@@ -5,6 +5,7 @@ pub(crate) mod notice;
 mod retained;
 mod until;
 
+use bellwether::subscriptions::Query;
 use bellwether_client::{
     Beginning, Client, Continuation, Cursor, Delivery, Item, Loss, NodeAddress, StreamError, Subscribe as Request,
     SubscribeError, Subscribed, Subscription,
@@ -61,27 +62,20 @@ impl Subscribe {
         })
     }
 
-    /// Has the node select the origins, because only the node knows which absent nodes may have their messages. If it
-    /// refuses that, as releases up to 0.4.0 do, the notices about all nodes are printed.
+    /// Has the node select the origins, because only the node knows which absent nodes may have their messages.
     fn open(
         &self,
         client: &Client,
         patterns: Vec<(Instance, Pattern)>,
     ) -> impl Future<Output = Result<Subscription, SubscribeError>> + use<> {
-        // `--last` counts the messages of all nodes.
-        let is_search = !self.filter.origins().is_empty() && !matches!(self.from, Some(Beginning::Last(_)));
-        let search =
-            is_search.then(|| (self.request(client, patterns.clone())).parameter("origin", self.filter.origins()));
-        let plain = self.request(client, patterns);
-        async move {
-            let Some(search) = search else {
-                return plain.open().await;
-            };
-            match search.open().await {
-                Err(SubscribeError::Call { source }) if source.reason() == Some("bad_query") => plain.open().await,
-                opened => opened,
-            }
+        // `--last` counts the messages of all nodes. More origins than a node takes are selected only here.
+        let fits_search = (1..=Query::MAX_NAMES).contains(&self.filter.origins().len());
+        let is_search = fits_search && !matches!(self.from, Some(Beginning::Last(_)));
+        let mut request = self.request(client, patterns);
+        if is_search {
+            request = request.parameter("origin", self.filter.origins());
         }
+        request.open()
     }
 
     fn request(&self, client: &Client, patterns: Vec<(Instance, Pattern)>) -> Request {

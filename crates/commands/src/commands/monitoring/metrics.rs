@@ -208,7 +208,6 @@ fn warnings(list: &SeriesList) -> Vec<String> {
         listed(&list.missing)
             .map(|nodes| format!("no answer from {nodes}: of the series there, only copied courses are known")),
         unsearched_zones(&list.unreached_zones),
-        listed(&list.too_old).map(|nodes| format!("upgrade {nodes} to see the series there")),
         list.has_withheld
             .then(|| "some series are not shown, since this client may not see them".to_owned()),
         list.is_truncated

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bellwether::config::thresholds::check_labels;
 use bellwether::{ThresholdKind, ThresholdRule};
-use bellwether_client::{CallError, Client, Path};
+use bellwether_client::Path;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -23,12 +23,11 @@ const ALL_COLUMNS: Columns = Columns(
     "THRESHOLD=id METRIC=metric_name COMPONENT KIND WARNING CRITICAL SUSTAINED HYSTERESIS ENABLED LABELS SCOPE SERIES",
 );
 /// The lists of nodes in an answer, and what each means for a threshold of the mesh.
-const EXCEPTIONS: [(&str, &str); 3] = [
+const EXCEPTIONS: [(&str, &str); 2] = [
     (
         "missing",
         "is not confirmed by these nodes, which learn of changes when they are back",
     ),
-    ("too_old", "does not hold at these nodes until they are upgraded"),
     (
         "overridden",
         "does not hold at these nodes, which have their own threshold with that ID",
@@ -145,32 +144,18 @@ fn finite(text: &str) -> Result<f64, String> {
 
 impl Thresholds {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        let list = || self.node.ask(Method::Get, &format!("{PATH}?status=true"), "");
         match &self.action {
-            None | Some(Action::List) => self.node.with_client(async |client| {
-                let answer = match self
-                    .node
-                    .send(&client, Method::Get, &format!("{PATH}?status=true"), "")
-                    .await
-                {
-                    Err(err) if is_too_old(&err) => self.node.send(&client, Method::Get, PATH, "").await?,
-                    answer => answer?,
-                };
+            None | Some(Action::List) => {
+                let answer = list()?;
                 answer.print(|| print(&answer.parse::<Vec<Value>>()?))
-            }),
+            }
             Some(Action::Set(rule)) => {
-                let answer = self.node.ask_with(
-                    Method::Put,
-                    &path_of(&rule.id, rule.mesh),
-                    rule.body()?.to_string(),
-                    failure,
-                )?;
+                let path = path_of(&rule.id, rule.mesh);
+                let answer = self.node.ask(Method::Put, &path, rule.body()?.to_string())?;
                 answer.print(|| {
                     print(&[answer.parse()?])?;
                     // Only the list says what a node's own threshold matches. Not every client may read it.
-                    let list = || {
-                        self.node
-                            .ask_with(Method::Get, &format!("{PATH}?status=true"), "", failure)
-                    };
                     if let Some(Ok(listed)) = (!rule.mesh).then(list) {
                         let is_it = |it: &&Value| it["id"] == *rule.id && it["scope"] != "mesh";
                         listed.parse::<Vec<Value>>()?.iter().filter(is_it).for_each(warn_of);
@@ -179,7 +164,7 @@ impl Thresholds {
                 })
             }
             Some(Action::Remove { id, mesh }) => {
-                let answer = self.node.ask_with(Method::Delete, &path_of(id, *mesh), "", failure)?;
+                let answer = self.node.ask(Method::Delete, &path_of(id, *mesh), "")?;
                 warn_of(&answer.parse()?);
                 answer.print_as(format_args!("removed {}", printable(id)))
             }
@@ -191,18 +176,6 @@ fn path_of(id: &str, is_for_mesh: bool) -> String {
     let mut query = Path::new(PATH).segment(id).query();
     query.add_given("mesh", is_for_mesh.then_some("true"));
     query.as_str().to_owned()
-}
-
-/// Releases up to 0.5.0 take no parameters and no labels.
-fn is_too_old(err: &CallError) -> bool {
-    err.reason() == Some("bad_query") || err.to_string().contains("unknown field `labels`")
-}
-
-fn failure(err: CallError, _: &Client) -> Failure {
-    match is_too_old(&err) {
-        true => Failure::new("this node is too old for --mesh and --label: upgrade it, or ask another node"),
-        false => err.into(),
-    }
 }
 
 fn print(thresholds: &[Value]) -> Result<(), Failure> {

@@ -256,8 +256,7 @@ fn stop(node: &NodeOptions, path: &str, setting: Option<&str>) -> Result<(), Fai
         }
         if !outcome.still_running.is_empty() {
             let nodes = printable(&outcome.still_running.join(", ")).into_owned();
-            let hint =
-                "They run an earlier release, are part of another program, or did not answer. Stop each on its host.";
+            let hint = "They are part of another program, or did not answer. Stop each on its host.";
             return Err(Failure::new(format!("stopped, but these nodes go on running: {nodes}")).hint(hint));
         }
         Err(not_confirmed_by(&printable(&outcome.unconfirmed.join(", ")), setting))

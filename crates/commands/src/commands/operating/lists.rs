@@ -182,8 +182,7 @@ impl Members {
         }
     }
 
-    /// Gives the rows their tags, and keeps those that `--host` and `--tag` select. `list` also has absent members, and the tags
-    /// that earlier releases leave out of the rows.
+    /// Gives the rows their tags, and keeps those that `--host` and `--tag` select. `list` also has absent members.
     fn add_tags(&self, rows: &mut Vec<Value>, list: &HostList, shown: impl Fn(&Tags) -> Option<Value>) {
         rows.retain_mut(|row| {
             let host = list.hosts.iter().find(|(node, _)| row["node"] == node.as_str());

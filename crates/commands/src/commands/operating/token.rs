@@ -39,7 +39,7 @@ enum Action {
     New(Box<New>),
     Show(Show),
     Revoke(Revoke),
-    /// Block all tokens with a name on every node (exit code 1 if a node is absent, or too old)
+    /// Block all tokens with a name on every node (exit code 1 if a node is absent)
     Block(Named),
     /// Lift the block of a name; its tokens work again
     Unblock(Named),

@@ -16,7 +16,6 @@ use super::archive::{Archive, Whole};
 use super::progress::Progress;
 use super::{Outcome, report};
 use crate::ask::NodeOptions;
-use crate::commands::durable::streams::failure_about;
 use crate::failure::{Failure, print_stderr};
 use crate::output::printable;
 use crate::runtime::block_on;
@@ -55,7 +54,6 @@ struct Begun {
     skipped: Vec<String>,
     event_types: usize,
     groups: usize,
-    /// Earlier releases do not send it.
     #[serde(default)]
     left_out: Vec<String>,
 }
@@ -63,7 +61,6 @@ struct Begun {
 /// The answer to a part.
 #[derive(Deserialize)]
 struct Taken {
-    /// Earlier releases do not send it.
     #[serde(default)]
     left_out: Vec<String>,
 }
@@ -154,7 +151,7 @@ impl Restore {
         let begun = begun.map_err(|err| match err.reason() {
             Some("stream_conflict") => Failure::from(err)
                 .hint("Nothing was restored. Delete these first, name other streams, or add --skip-existing."),
-            _ => failure_about("backups", err, &client),
+            _ => err.into(),
         })?;
         for skipped in &begun.skipped {
             print_stderr(format_args!("{} exists, and stays as it is", printable(skipped)));

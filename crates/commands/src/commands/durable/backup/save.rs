@@ -19,7 +19,6 @@ use tokio::time::sleep;
 use super::progress::Progress;
 use super::{CONTENTS, Contents, END, End, Outcome, PART, Size, report};
 use crate::ask::NodeOptions;
-use crate::commands::durable::streams::failure_about;
 use crate::failure::{Failure, print_stderr};
 use crate::output::printable;
 use crate::runtime::{StopSignals, block_on};
@@ -102,12 +101,11 @@ impl Backup {
         let client = self.options.connect_with_timeout(PART_WITHIN).await?;
         let offered = match client.get("/v1/backup").await {
             // A cut-off node cannot list all streams, but can still save named streams that have no other voters.
-            // Nodes of earlier releases refuse the parameter, so it is not sent at first.
+            // With the parameter, a node does not wait until it knows all definitions, so it is not sent at first.
             Err(err) if !self.streams.is_empty() => client.get("/v1/backup?partial").await.or(Err(err)),
             offered => offered,
         };
-        let offered = offered.map_err(|err| failure_about("backups", err, &client))?;
-        let contents = self.select(offered)?;
+        let contents = self.select(offered?)?;
         let cannot_write = || format!("cannot write {}", self.file.display());
         let add = |archive: &mut ArchiveWriter, kind, json: serde_json::Result<Vec<u8>>| archive.add(kind, &json?);
         add(archive, CONTENTS, serde_json::to_vec(&contents)).with_context(cannot_write)?;

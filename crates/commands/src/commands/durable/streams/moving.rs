@@ -9,7 +9,7 @@ use bellwether_message::views::stream::ListedStream;
 use clap::Args;
 use serde_json::Value;
 
-use super::{MOVED_WITHIN, PATH, failure, path_of, print_stream};
+use super::{MOVED_WITHIN, PATH, path_of, print_stream};
 use crate::ask::{Answer, Method, NodeOptions};
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
@@ -60,7 +60,7 @@ impl Move {
         if self.to.as_ref().is_some_and(|to| to.as_str() == from) {
             return Err(Failure::misuse("`--to` must name another node than `--from`"));
         }
-        let mut streams: Vec<ListedStream> = node.ask_with(Method::Get, PATH, "", failure)?.parse()?;
+        let mut streams: Vec<ListedStream> = node.ask(Method::Get, PATH, "")?.parse()?;
         let members: Vec<ListedMember> = node.ask(Method::Get, "/v1/members", "")?.parse()?;
         let mut homes: BTreeMap<String, usize> = BTreeMap::new();
         for stream in &streams {

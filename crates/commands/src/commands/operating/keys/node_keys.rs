@@ -22,7 +22,6 @@ const RELOAD: &str = "Make it reload its file with SIGHUP, or name the right nod
 pub(super) struct NodeKeys {
     keys: Vec<Key>,
     members: Vec<Member>,
-    /// Older nodes name none.
     #[serde(default)]
     tokens: Vec<Token>,
     /// Only the node's socket names it.

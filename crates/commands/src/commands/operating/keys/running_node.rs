@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use bellwether_client::{CallError, Client};
+use bellwether_client::Client;
 use bellwether_message::KeyId;
 use serde::Deserialize;
 use serde_json::Value;
@@ -20,7 +20,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 pub(super) enum RunningNode {
     /// By the name of its [socket](key_socket), and its key file.
     Socket(String, PathBuf),
-    /// With the user's own token: a node of an earlier release, on another system than Linux, or in another container.
+    /// With the user's own token: a node on another system than Linux, or in another container.
     Http(Client),
 }
 
@@ -77,7 +77,6 @@ async fn reload(client: &Client) -> Result<bool, Failure> {
         Ok(reloaded) => Ok(reloaded["changed"]
             .as_array()
             .is_some_and(|all| all.contains(&"secrets".into()))),
-        Err(CallError::Refused { status: 404, .. }) => Err(Failure::new("it does not support POST /v1/reload")),
         Err(err) => Err(anyhow!("{err}").into()),
     }
 }

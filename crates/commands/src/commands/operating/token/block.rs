@@ -24,25 +24,24 @@ pub(super) struct Named {
 
 impl Named {
     pub(super) fn block(self) -> Result<(), Failure> {
-        let change = self.change(Method::Put, "blocked")?;
-        let earlier = listed(&change.earlier_nodes).map(|nodes| {
-            format!(
-                "nodes of release 0.5.0 or earlier still serve `{}`: {nodes}. Upgrade them, or use `bellwether token revoke` there",
-                self.name
-            )
-        });
-        fail_for(unconfirmed(&change).into_iter().chain(earlier))
+        self.change(Method::Put, "blocked")
     }
 
-    /// Nodes of earlier releases have never refused the name, so they are no failure here.
     pub(super) fn unblock(self) -> Result<(), Failure> {
-        fail_for(unconfirmed(&self.change(Method::Delete, "unblocked")?))
+        self.change(Method::Delete, "unblocked")
     }
 
-    fn change(&self, method: Method, done: &str) -> Result<BlockChange, Failure> {
+    /// Fails unless all nodes have stored the change.
+    fn change(&self, method: Method, done: &str) -> Result<(), Failure> {
         let answer = self.node.ask(method, &Path::new(PATH).segment(&self.name), "")?;
         answer.print_as(format_args!("{done} {}", self.name))?;
-        answer.parse()
+        let change: BlockChange = answer.parse()?;
+        match listed(&change.missing) {
+            Some(nodes) => Err(Failure::new(format!(
+                "not stored by {nodes}: a node that is away learns of the change when it is back. Repeat the command to check"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -52,18 +51,4 @@ pub(super) fn list(node: &NodeOptions) -> Result<(), Failure> {
 
 fn principal(text: &str) -> Result<String, ClaimsError> {
     Principal::check_name_to_block(text).map(|()| text.to_owned())
-}
-
-fn unconfirmed(change: &BlockChange) -> Option<String> {
-    listed(&change.missing).map(|nodes| {
-        format!("not stored by {nodes}: a node that is away learns of the change when it is back. Repeat the command to check")
-    })
-}
-
-fn fail_for(problems: impl IntoIterator<Item = String>) -> Result<(), Failure> {
-    let problems = Vec::from_iter(problems);
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::new(problems.join("; "))),
-    }
 }
