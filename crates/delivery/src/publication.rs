@@ -425,8 +425,7 @@ pub fn check_not_of_process(node: &Node, instance: Instance, topic: &Topic) -> R
 }
 
 /// Returns the payload to publish instead, if a client without the right `administer` resolves an alert. Its resolution is marked
-/// as proposed, so that no node forgets a member for it. The field `resolution` stays, unless a node that knows no such mark could
-/// take it for that of a `node_failure`.
+/// as proposed, so that no node forgets a member for it. The field `resolution` stays for subscribers; nodes read the mark first.
 ///
 /// # Errors
 /// [`Reason::Denied`] if the alert is known to be a `node_failure`.
@@ -453,13 +452,8 @@ pub fn check_resolution(
     }
     let bad_json = |err| Refusal::new(Reason::BadJson, format!("the acknowledgement is no JSON object: {err}"));
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(payload).map_err(bad_json)?;
-    if let Some(resolution) = fields.remove(RESOLUTION) {
+    if let Some(resolution) = fields.get(RESOLUTION).copied() {
         fields.insert("proposed_resolution".to_owned(), resolution);
-        fields.extend(
-            alerts
-                .may_keep_resolution(id)
-                .then(|| (RESOLUTION.to_owned(), resolution)),
-        );
     }
     serde_json::to_vec(&fields).map(Some).map_err(bad_json)
 }

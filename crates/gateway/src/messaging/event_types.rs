@@ -128,8 +128,7 @@ fn with_warnings(mut answer: Value, mut warnings: Vec<String>, unconfirmed: &[No
     if !unconfirmed.is_empty() {
         let nodes: Vec<&str> = unconfirmed.iter().map(NodeId::as_str).collect();
         let words = format!(
-            "not confirmed by {}: a node that is away learns of the change later, and a node of an earlier release checks \
-             no messages",
+            "not confirmed by {}: a node that is away learns of the change later",
             nodes.join(", ")
         );
         warnings.push(words);

@@ -39,7 +39,7 @@ list_routes! {
     /// End the tokens that the client has made for a user, on every node, and close their connections
     /// Tokens that are made after the answer work at once.
     /// {name} text<133> (ann) - name of the user, with or without `user:`
-    /// 200 BlockChange - the `missing` nodes learn of it when they are back; the `earlier_nodes` are too old to obey it
+    /// 200 BlockChange - the `missing` nodes learn of it when they are back; `earlier_nodes` is always empty
     DELETE "/v1/tokens/{name}" end_tokens = end, needs MakeTokens, errors BadQuery UnknownType TooManyBlocks;
 }
 

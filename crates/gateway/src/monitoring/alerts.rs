@@ -167,8 +167,8 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     message.resolution = ack.resolution.clone();
     if ack.resolution.is_some() && !client.has_administer_permission() {
         // As `check_resolution` does, but the request still acknowledges a `node_failure`.
-        message.resolution.take_if(|_| !alerts.may_keep_resolution(&alert_id));
         if alerts.is_node_failure(&alert_id) == Some(true) {
+            message.resolution = None;
             (ack.note, hint) = (ack.note.or(ack.resolution.take()), Some(NOT_RESOLVED.to_owned()));
         }
         message.proposed_resolution = ack.resolution.clone();

@@ -22,7 +22,7 @@ list_routes! {
 
     /// Block all tokens with a name on every node, and end their connections
     /// {name} text<133> (ann) - name of the principal, or user:NAME
-    /// 200 BlockChange - the `missing` nodes learn of it when they are back; the `earlier_nodes` will not obey it
+    /// 200 BlockChange - the `missing` nodes learn of it when they are back; `earlier_nodes` is always empty
     /// BlockChange = {missing earlier_nodes: text[]}
     PUT "/v1/blocked/{name}" block_name = block, errors BadQuery UnknownType TooManyBlocks;
 

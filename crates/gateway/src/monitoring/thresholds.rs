@@ -40,7 +40,7 @@ list_routes! {
     /// ?mesh boolean - store it on all nodes; the same as the scope `mesh` in the body
     /// body ThresholdRule
     /// 200 ThresholdRule - the complete rule. For the mesh, it has the number of matching series, and the nodes that have not
-    ///   confirmed it, are too old to apply it, or have a rule of their own with this id
+    ///   confirmed it, or have a rule of their own with this id; `too_old` is always empty
     PUT "/v1/thresholds/{id}" put_threshold = put, needs Administer, errors BadQuery TooManyThresholds UnknownType;
 
     /// Remove a threshold of this node, or else of the mesh, and end its alerts

@@ -56,9 +56,7 @@ impl Lists {
     /// the services, too, for their tags and severities.
     pub fn may_have_unrouted(&self) -> bool {
         let takes_all = |filter: &AlertFilter| filter.route.is_empty() && filter.severity <= Severity::Warning;
-        self.alert_filters().next().is_some()
-            && !self.alert_filters().any(takes_all)
-            && !self.endpoints.iter().any(ListedEndpoint::may_take_anything)
+        self.alert_filters().next().is_some() && !self.alert_filters().any(takes_all)
     }
 
     pub(crate) fn alert_filters(&self) -> impl Iterator<Item = &AlertFilter> {

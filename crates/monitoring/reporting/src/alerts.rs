@@ -51,7 +51,7 @@ pub(crate) const SHARED_AS: &str = "alerts";
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
 /// of them, so without a budget, the alerts about an overload would add to it.
 const SHARING: TokenBucket = TokenBucket::one_in(Duration::from_millis(10), 0);
-/// Longest pause of sharing. Nodes of earlier releases have no budgets, and must not silence this node for ever.
+/// Longest pause of sharing. What other nodes send also uses the budget, and must not silence this node for ever.
 const MAX_SHARING_PAUSE: Duration = Duration::from_secs(300);
 /// Records of alerts that the disk has refused, which a node sends at once: as many as one request of Prometheus has, then ten
 /// in a second. Further records follow when the nodes compare their digests.
@@ -414,15 +414,6 @@ impl Alerts {
     pub fn is_node_failure(&self, id_or_key: &str) -> Option<bool> {
         let alert = self.one(id_or_key).or_else(|| self.unlisted(id_or_key))?;
         Some(is_node_failure(&alert.key))
-    }
-
-    /// Whether a proposed resolution of this alert may also have the field `resolution`. Releases before 0.8.0 read only that
-    /// field, and would forget a member if an alert that this node does not know is a `node_failure`.
-    #[doc(hidden)]
-    pub fn may_keep_resolution(&self, id_or_key: &str) -> bool {
-        let is_new_mesh = || self.node.mesh().is_none_or(|mesh| !mesh.may_have_member_before((0, 8)));
-        self.is_node_failure(id_or_key)
-            .map_or_else(is_new_mesh, |is_failure| !is_failure)
     }
 
     /// See [`AlertBook::has_ended`].

@@ -22,7 +22,6 @@
 //! - `silences`, `paging`: the bounds of silences, and which alerts they and the routes of on-call services select.
 //! - `common_cause`: the alerts that page as one incident.
 //! - [`breaker`]: a circuit breaker.
-//! - [`budget`]: a rate limit that released programs may use. The node does not.
 //! - [`subscription_health`]: the health of store subscriptions, from the events that their proxies report.
 //! - [`store_settings`]: the settings by which each store is monitored.
 //! - [`absences`]: named subscribers that have disconnected and stay away.
@@ -62,7 +61,6 @@ pub(crate) mod silences;
 
 pub mod absences;
 pub mod breaker;
-pub mod budget;
 pub mod emission;
 pub mod log_filter;
 pub mod log_level;

@@ -108,9 +108,9 @@ impl Trends {
             let is_joining = self.node.mesh().is_some_and(|mesh| !mesh.has_joined());
             let (writers, mut missing) = self.nodes_with(&tags).await;
             let lives = self.node.mesh().into_iter().flat_map(Mesh::lives);
-            let mut running = BTreeSet::from_iter(lives.filter(|member| member.life.runs()).map(|member| member.node));
+            let running = lives.filter(|member| member.life.runs()).count();
             let sources = match filter.hosts.len() {
-                0 => writers.as_ref().map_or(running.len(), BTreeSet::len),
+                0 => writers.as_ref().map_or(running, BTreeSet::len),
                 hosts => hosts,
             };
             let mut courses = Courses::new(filter.clone(), steps, max_series(steps, 1));
@@ -125,7 +125,6 @@ impl Trends {
             let asking = self.services.ask_others(&subject, &question);
             let ((mut answers, silent), own) = tokio::join!(asking, answer(self.node.clone(), question.clone()));
             answers.insert(self.node.id().clone(), own);
-            running.retain(|node| !answers.contains_key(node) && !silent.contains(node));
             let (of_copies, silent_holders) = self.ask_holders(uncovered(&answers), &question).await;
             missing.extend(silent.into_iter().chain(silent_holders));
             for (node, Answer(found)) in answers.into_iter().chain(of_copies) {
@@ -145,7 +144,7 @@ impl Trends {
                 step_s: steps.seconds(),
                 missing: missing.into_iter().collect(),
                 unreached_zones: self.node.mesh().map(Mesh::unreached_zones).unwrap_or_default(),
-                too_old: running.into_iter().collect(),
+                too_old: Vec::new(),
                 has_withheld: false,
                 is_joining,
             }

@@ -209,7 +209,6 @@ impl Router {
                 return appends.iter().map(|_| Err(refused.clone())).collect();
             }
         };
-        let sender = messages.first().map_or(self.node.own(), |first| &first.source().node);
         let (mut messages, settings, name) = (messages.iter(), stream.settings(), stream.name());
         let (mut requests, mut waiting) = (Vec::with_capacity(appends.len()), Vec::with_capacity(appends.len()));
         for head in appends {
@@ -226,8 +225,6 @@ impl Router {
                 is_of_process: false,
                 is_only_repetition: false,
             };
-            // A node of an earlier release does not name itself in all messages.
-            append.name_originating_node(sender);
             waiting.push(match self.check(&name, &settings, &mut append) {
                 Ok(bytes) => {
                     // The append already counts against the limit of waiting appends at the node that has sent it. If

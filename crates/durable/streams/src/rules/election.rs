@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::rules::{Definition, majority};
 
-/// From this term on, a definition has voters. It is above any term that a released version reaches, so such a node takes
-/// these definitions for the later ones.
+/// From this term on, a definition has voters. It is above any term that a stream without elections reaches, so a definition
+/// with voters is always the later one.
 pub const FIRST_TERM: u64 = 1 << 32;
 /// A stream that goes on from a last copy leaves out this many terms: the lost voters may have had some more elections.
 pub const TERMS_AFTER_LOSS: u64 = 1_000;

@@ -17,7 +17,7 @@ use crate::rules::settings::MAX_UNACKNOWLEDGED;
 
 /// Maximum number of changes that are collected. If the disk is slower, the whole state is written instead.
 const MAX_CHANGES: usize = 16_384;
-/// Maximum number of messages in a `HandedOut` record that is written. Earlier releases do not read much more of one.
+/// Maximum number of messages in a `HandedOut` record that is written: well below [`MAX_READ_RANGE`].
 const MAX_WRITTEN_RANGE: u64 = 16_384;
 /// Maximum number of messages that are read of a `HandedOut` record, so that it cannot take unbounded memory. Earlier
 /// releases write one record for all jobs in memory: those that workers have, and fewer that wait.
@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_jobs_that_workers_can_have_keep_their_deliveries_also_in_earlier_releases() {
+    fn all_jobs_that_workers_can_have_keep_their_deliveries_in_records_of_bounded_size() {
         let (epoch, most) = (Epoch(1), u64::from(MAX_UNACKNOWLEDGED));
         let read = |records: Vec<Record>| {
             let all = [Record::Begin(1, Place::FIRST)].into_iter().chain(records);

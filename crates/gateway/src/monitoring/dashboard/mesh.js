@@ -438,7 +438,7 @@ export function instanceTotals(nodes, instance) {
     sum.backlogMessages += row.backlog_messages;
     sum.backlogBytes += row.backlog_bytes;
     sum.backlogLimit += row.backlog_limit_messages;
-    // Null for an instance in memory, and missing in snapshots of older nodes.
+    // Null for an instance in memory.
     if (typeof row.stored_bytes === 'number') sum.storedBytes = (sum.storedBytes ?? 0) + row.stored_bytes;
     if (row.stored_since) sum.storedSince = Math.min(sum.storedSince ?? Infinity, Date.parse(row.stored_since));
     const fill = row.fullest_queue_percent / 100;

@@ -11,7 +11,7 @@ import { getJson, messageOf } from './node.js';
  * @typedef {(number | null)[]} Values one for each step; null is a hole
  * @typedef {{name: string, component: string, host: string, reporting_node: string, labels: Record<string, string>, unit: string,
  *   value: number | null, last_report: string | null, min?: Values, mean?: Values, max?: Values}} Series
- * @typedef {{series: Series[], now: string, from?: string, step_s?: number, missing: string[], too_old: string[],
+ * @typedef {{series: Series[], now: string, from?: string, step_s?: number, missing: string[],
  *   withheld?: boolean, truncated?: boolean, joining?: boolean, unreached_zones?: string[]}} Answer
  * @typedef {{id: string, metric_name: string, component?: string, labels?: Record<string, string>, kind: 'min' | 'max',
  *   warning?: number, critical?: number, enabled: boolean, scope: 'node' | 'mesh'}} Threshold
@@ -87,7 +87,6 @@ export async function getTrends(query, host) {
   const [known, members] = (await thresholds) ?? [[], []];
   const missing = answer.missing.filter((node) => !host || node === host || answer.series.some((series) => series.reporting_node === node));
   if (missing.length > 0) notes.push(`No answer from ${list(missing)}: only values that other hosts have copied are shown.`);
-  if (answer.too_old.length > 0) notes.push(`The version of ${list(answer.too_old)} keeps no series.`);
   if (answer.withheld) notes.push('Series that you may not see are left out.');
   if (answer.truncated) notes.push('There are too many series to show all.');
   if (answer.unreached_zones) notes.push(`Zones that this node does not reach were not asked: ${answer.unreached_zones.join(', ')}.`);

@@ -442,7 +442,8 @@ fn a_service_is_unrouted_by_the_severity_of_its_check() {
     assert_eq!(judge(&facts).problems[0].severity, Severity::Warning);
     facts.lists.services.services.pop();
     assert_eq!(judge(&facts).problems[0].severity, Severity::Info);
-    facts.lists.endpoints.push(endpoint(json!({"earlier_nodes": ["b"]})));
+    let takes_all = json!({"takes": {"severity": "warning", "route": {}}});
+    facts.lists.endpoints.push(endpoint(takes_all));
     assert_eq!(judge(&facts).problems, []);
 }
 

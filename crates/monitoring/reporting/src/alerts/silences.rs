@@ -141,8 +141,6 @@ async fn prune(node: AlertsPart) {
         if node.uptime() < PRUNE_EVERY {
             continue;
         }
-        // Each node does this, since the first may be of a release that does not know these records.
-        node.uses.publish(remove_expired_ends(&node), &node);
         if LivingMembers::of(&node).rank() == 0 {
             let changed = node.uses.change(|known| {
                 let mut changed = known.remove_silences(&outdated(&known.silences, now), &node);
@@ -151,6 +149,7 @@ async fn prune(node: AlertsPart) {
             });
             node.uses.publish(changed, &node);
             node.uses.publish(remove_former_urls(&node), &node);
+            node.uses.publish(remove_expired_ends(&node), &node);
         }
     }
 }

@@ -11,7 +11,6 @@ use bellwether_mesh::{MemberState, Mesh, RegisterState};
 use bellwether_message::{Digest, Epoch, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use crate::alerts::AlertsPart;
 use crate::audit::Change;
@@ -48,7 +47,7 @@ pub struct BlockedName {
 pub struct BlockChange {
     /// The nodes that have not confirmed that it is on their disks.
     pub missing: Vec<NodeId>,
-    /// The nodes of releases that do not obey it.
+    /// Always empty. The commands of 0.9.0 cannot read an answer without it.
     pub earlier_nodes: Vec<NodeId>,
 }
 
@@ -162,13 +161,6 @@ impl Team {
         if latest.as_millis() / 1_000 > now.as_millis() / 1_000 {
             (change, _) = node.uses.end_tokens(&key, latest, node).await;
         }
-        if !change.earlier_nodes.is_empty() {
-            // Earlier releases do not mark their tokens as made after the end, so these have to be of a later second.
-            sleep(Duration::from_millis(
-                1_000 - node.now().as_millis().unsigned_abs() % 1_000,
-            ))
-            .await;
-        }
         Ok(change)
     }
 
@@ -213,9 +205,7 @@ impl Team {
             .filter(|member| matches!(member.state, MemberState::Own | MemberState::Alive))
             .filter_map(|member| {
                 let announced: Announced = known.register().get(&format!("{URLS}{}", member.node))?;
-                // Nodes of 0.6.0 announce every URL.
-                (announced.epoch == member.epoch && !is_on_loopback(&announced.url))
-                    .then_some((member.node, announced.url))
+                (announced.epoch == member.epoch).then_some((member.node, announced.url))
             })
             .collect()
     }

@@ -35,7 +35,7 @@ pub struct ThresholdReach {
     pub series: usize,
     /// The nodes that have not answered, or have not stored a change.
     pub missing: Vec<NodeId>,
-    /// The nodes of releases that do not apply thresholds of the mesh.
+    /// Always empty. It stays in the answers for the clients of 0.9.0.
     pub too_old: Vec<NodeId>,
     /// The nodes that have a threshold of their own with its id.
     pub overridden: Vec<NodeId>,
@@ -64,7 +64,6 @@ impl MetricTable {
             counts.extend(answers);
             for (other, why) in failures {
                 match why {
-                    NoAnswer::Refused => unanswered.too_old.push(other),
                     NoAnswer::Away if mesh.is_ephemeral(&other) => {}
                     _ => unanswered.missing.push(other),
                 }
@@ -138,7 +137,7 @@ impl MetricTable {
             let mut all = self.thresholds_with_reach().await.into_iter();
             reach = all.rfind(|(it, _)| it.rule.id == id).map_or(reach, |(_, reach)| reach);
         }
-        (reach.missing, reach.too_old) = (unconfirmed.missing, unconfirmed.earlier_nodes);
+        reach.missing = unconfirmed.missing;
         reach
     }
 

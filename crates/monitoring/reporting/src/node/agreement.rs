@@ -1,5 +1,5 @@
 //! Shares this node's records of alerts, impaired subscriptions, subsystems and published log filters with the other
-//! nodes. Older nodes ignore these messages.
+//! nodes.
 
 use std::sync::Arc;
 

@@ -227,7 +227,7 @@ async fn forget_retired(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]
             node: member.node.clone(),
             epoch: member.epoch,
         };
-        // As with released nodes, it stays in the list of members for its five minutes.
+        // It stays in the list of members for its five minutes.
         let is_listed = || mesh.members().iter().any(|listed| listed.node == member.node);
         if node.known_alerts().is_retired(&source) && mesh.reports_on(&member.node) && !is_listed() {
             // Fails only if the member is back.

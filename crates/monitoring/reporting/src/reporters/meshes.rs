@@ -120,9 +120,9 @@ async fn ask_members(
     due.truncate(MAX_ASKED);
     let (answers, missing) = mesh.ask_all(&IDENTITY, due, &Raw::default()).all().await;
     known.extend(answers);
-    // Nodes that refuse the question run an earlier version.
-    let earlier = missing.into_iter().filter(|(_, reason)| *reason == NoAnswer::Refused);
-    known.extend(earlier.map(|(member, _)| (member, MeshIdentity::default())));
+    // A node refuses the question until it has read its identity.
+    let starting = missing.into_iter().filter(|(_, reason)| *reason == NoAnswer::Refused);
+    known.extend(starting.map(|(member, _)| (member, MeshIdentity::default())));
 }
 
 /// Raises an alert while nodes of another mesh are members of this one. The first node of the mesh does it.

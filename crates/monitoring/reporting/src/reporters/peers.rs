@@ -183,10 +183,7 @@ fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked], advice: &st
 fn or_carry(carriers: &[NodeId]) -> String {
     match carriers {
         [] => ", or start the seeds with --carry".to_owned(),
-        _ => format!(
-            ", or TCP to {}; upgrade nodes of 0.4.0 or earlier, which are not carried",
-            named(carriers)
-        ),
+        _ => format!(", or TCP to {}", named(carriers)),
     }
 }
 

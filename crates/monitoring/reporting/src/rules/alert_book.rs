@@ -225,36 +225,15 @@ impl AlertBook {
         });
     }
 
-    /// Clears the alerts with this key that were published until then; if none was since the last clear, clears the
-    /// alerts with this [former key](Alert::former_key). Returns how many were not over before.
+    /// Clears the alerts with this key that were published until then. Returns how many were not over before.
     pub fn on_cleared(&mut self, key: &str, at: Moment, now: Duration) -> usize {
-        let key = compared_key(key);
-        let ended_at = self.records.get(key).and_then(Record::ended_at);
-        match self.end(key, at, now) {
-            0 if ended_at < Some(at) => self.clear_by_former_key(key, now),
-            ended => ended,
-        }
+        self.end(compared_key(key), at, now)
     }
 
     /// Ends the problem with this key at one node. Returns how many alerts are over by that.
     pub fn on_recovered(&mut self, key: &str, node: &str, at: Moment, now: Duration) -> usize {
         let node = shortened(node, MAX_KEY_BYTES);
         self.end_by(compared_key(key), |record| record.recover(node, at, now))
-    }
-
-    /// A former key names one node, so other nodes keep the problem.
-    fn clear_by_former_key(&mut self, former_key: &str, now: Duration) -> usize {
-        // Both keys of an alert begin with its type.
-        let alert_type = former_key.split(':').next().unwrap_or_default();
-        let ongoing = self.unended_from(alert_type);
-        let alerts = ongoing.flat_map(|entry| entry.raised).map(|raised| &raised.alert);
-        let named = alerts.filter(|alert| alert.former_key.as_deref() == Some(former_key));
-        let named: Vec<Alert> = named.cloned().collect();
-        if !named.iter().any(|alert| alert.is_per_node) {
-            return self.clear_where(alert_type, |alert| alert.former_key == Some(former_key), now);
-        }
-        let recover = |alert: &Alert| self.on_recovered(&alert.key, alert.affected(), alert.at, now);
-        named.iter().map(recover).sum()
     }
 
     /// Ends the alerts that were reported about a node in its earlier epochs, and that do not persist by its report. The

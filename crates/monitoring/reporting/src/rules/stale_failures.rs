@@ -54,7 +54,7 @@ impl StaleFailures {
         let is_stale = |failure: &Failure| {
             let wait = match (failure.seen, failure.raiser) {
                 (Seen::Linked | Seen::Left, Seen::Own) => RAISER_AFTER,
-                // The raiser may be of an earlier version.
+                // In case the raiser does not end its alert.
                 (Seen::Own, Seen::Linked) => OTHERS_AFTER,
                 // While the raiser is cut off from the node, the alert is true although a third node reaches both.
                 (Seen::Own | Seen::Linked, Seen::Left | Seen::Gone) | (Seen::Left, _) if is_first => OTHERS_AFTER,

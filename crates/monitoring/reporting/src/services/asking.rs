@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, Life, Mesh, NoAnswer, Subject, Wire};
+use bellwether_mesh::{Lane, Life, Mesh, Subject, Wire};
 use bellwether_message::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +50,7 @@ struct NodeState {
     services: Vec<(String, ServiceHost)>,
     /// In an answer: the cards that the node keeps. In the state of a missing node: its own card.
     cards: Vec<Card>,
-    /// The services that have a check on the node's own host. Nodes up to 0.4.0 do not say.
+    /// The services that have a check on the node's own host. `None` in the state of a missing node.
     checks: Option<BTreeSet<String>>,
     /// How far the node's clock is ahead of the clock of the asking node.
     ahead_ms: i64,
@@ -336,8 +336,7 @@ impl Services {
         (states, missing)
     }
 
-    /// Returns the answers, and the members without one. Nodes of earlier releases, which have no services, and ephemeral
-    /// nodes that are gone are in neither.
+    /// Returns the answers, and the members without one. Ephemeral nodes that are gone are in neither.
     pub(crate) async fn ask_others<Q: Wire, A: Wire + Send + 'static>(
         &self,
         subject: &Subject<Q, A>,
@@ -352,10 +351,8 @@ impl Services {
         let others = running
             .map(|member| member.node.clone())
             .filter(|node| node != self.node.id());
-        let (answers, failures) = mesh.ask_all(subject, others, question).all().await;
-        let is_missing = |node: &NodeId| {
-            node != self.node.id() && !answers.contains_key(node) && failures.get(node) != Some(&NoAnswer::Refused)
-        };
+        let (answers, _) = mesh.ask_all(subject, others, question).all().await;
+        let is_missing = |node: &NodeId| node != self.node.id() && !answers.contains_key(node);
         // Some absent members have no life here: no node has seen them go, or they were never linked with this one.
         let absent = mesh
             .absent_members()

@@ -18,7 +18,7 @@ const RECALL_CARD: Subject<NodeId, Option<Card>> =
 const MEMBERS_KNOWN_AFTER: Duration = Duration::from_secs(60);
 /// Nodes that keep the card of a node.
 const DEPUTIES: usize = 2;
-/// Nodes that are tried, since those of earlier releases refuse cards.
+/// Nodes that are tried, since some may refuse the card or not answer.
 const MAX_TRIED: usize = 8;
 /// Nodes that get the card of a node that stops, and the longest wait for them.
 const KEEPERS_OF_LAST_CARD: usize = 16;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, PublishError};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, Member, MemberState, Mesh, NoAnswer, Subject, find_message};
+use bellwether_mesh::{Lane, Member, MemberState, Mesh, Subject, find_message};
 use bellwether_message::{Draft, Envelope, Instance, LaterId, MessageId, Pattern, Timestamp, Topic};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -220,21 +220,14 @@ async fn send_question(node: Node) {
     let mut others = node.members();
     others.retain(|member| member.state != MemberState::Own);
     let asked = mesh.ask_all(&PUBLISHED, mesh.recent_others(), &(publisher, question));
-    let (mut answered, missing) = asked.all().await;
+    let (mut answered, _) = asked.all().await;
     let mut answers: Vec<Answers> = senders.iter().map(|_| Answers::new()).collect();
     for Member { node, epoch, .. } in others {
-        let is_refused = missing.get(&node) == Some(&NoAnswer::Refused);
-        let answer = answered.remove(&node).or(is_refused.then(Vec::new));
+        // A node that refuses the question is starting, and may have the message on its disk. So it counts as unanswered.
+        let mut answer = answered.remove(&node).into_iter().flatten();
         let member = Publisher { node, epoch };
-        let mut answer = answer.map(Vec::into_iter);
         for answers in &mut answers {
-            // A node of an earlier version knows nothing.
-            let unknowing = || Knowledge::NotPublished {
-                knows_earlier_epochs: true,
-                asked_by: Vec::new(),
-            };
-            let knowledge = answer.as_mut().map(|answer| answer.next().unwrap_or_else(unknowing));
-            answers.push((member.clone(), knowledge));
+            answers.push((member.clone(), answer.next()));
         }
     }
     for (sender, answers) in senders.into_iter().zip(answers) {

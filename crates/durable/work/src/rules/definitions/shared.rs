@@ -1,7 +1,7 @@
 //! Settings as nodes exchange and store them.
 //!
-//! Nodes of the first releases know no streams, and ignore `stream`. For them, such a group works on a topic on which
-//! nothing is published.
+//! The group of a stream also has a topic on which nothing is published. The first releases have stored such groups without
+//! `stream`, and the topic keeps them from handing out messages a second time.
 
 use bellwether_message::{Pattern, Topic};
 use bellwether_streams::StreamId;

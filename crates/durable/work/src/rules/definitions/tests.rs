@@ -175,9 +175,9 @@ proptest! {
     }
 }
 
-/// Nodes of the first releases do not know streams: they would hand out each message a second time.
+/// The first releases knew no streams, and may have stored such a definition without its `stream`.
 #[test]
-fn for_earlier_versions_a_group_of_a_stream_works_on_nothing() {
+fn a_group_of_a_stream_that_is_stored_without_its_stream_works_on_nothing() {
     let (name, a) = (GroupName::new("billing").unwrap(), node("a"));
     let mut of_stream = GroupSettings::of_stream("orders".parse().unwrap());
     (of_stream.stream_id, of_stream.after) = (Some(StreamId(7)), Some(4));

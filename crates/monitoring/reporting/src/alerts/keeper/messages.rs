@@ -1,4 +1,4 @@
-//! The messages by which the keeper raises and ends alerts. Subscribers and nodes of earlier releases rely on their forms.
+//! The messages by which the keeper raises and ends alerts. Subscribers and other nodes rely on their forms.
 
 use bellwether_catalogue::alert::{ALERT_KEY, CLEARS_KEY, PAGED_AS, mark_as_end};
 use bellwether_message::{Epoch, NodeId, Severity};
@@ -77,8 +77,8 @@ impl Keeper {
         self.send(integration, (alert_type.name(), problem.severity), &title, context)
     }
 
-    /// Shows the present figures in the lists of all nodes. No message on `alerts` does that: subscribers, and the senders of
-    /// earlier releases, would take it for a further alert.
+    /// Shows the present figures in the lists of all nodes. No message on `alerts` does that: subscribers would take
+    /// it for a further alert.
     pub(super) fn revise(&self, key: &str, problem: &Problem, repeats: bool) {
         let (state, own) = (&self.node.state, self.node.id());
         let present = (&*title(problem, own), &problem.context);

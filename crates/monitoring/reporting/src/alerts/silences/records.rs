@@ -26,11 +26,11 @@ use crate::rules::paging::Profile;
 
 /// Longest wait of a client for the disk. A silence is needed most when something is broken.
 const STORED_WITHIN: Duration = Duration::from_secs(1);
-/// Gives a node changed records. It answers whether it has stored them; earlier releases refuse the question.
+/// Gives a node changed records. It answers whether it has stored them.
 const KEEP: Subject<Vec<Record>, bool> = Subject::new("silences", Lane::Urgent).within(Duration::from_secs(2));
-/// Like [`KEEP`], for the records of other rules. Release 0.5.0 passes these on without obeying them, and refuses the question.
+/// Like [`KEEP`], for the records of other rules.
 const ENFORCE: Subject<Vec<Record>, bool> = Subject::new("rules", Lane::Urgent).within(Duration::from_secs(2));
-/// Like [`ENFORCE`], for the end of a user's tokens, which releases up to 0.8.0 do not obey. The answer also has the node's clock.
+/// Like [`ENFORCE`], for the end of a user's tokens. The answer also has the node's clock.
 const END: Subject<Vec<Record>, (bool, Timestamp)> =
     Subject::new("end_tokens", Lane::Urgent).within(Duration::from_secs(2));
 /// Shortest time between two writes that no client waits for, such as those of the profiles of a fleet that starts.
@@ -163,7 +163,6 @@ impl Records {
         let (is_stored, mut unconfirmed) = tokio::join!(self.store(), asking);
         unconfirmed.missing.extend((!is_stored).then(|| node.id().clone()));
         unconfirmed.missing.sort();
-        unconfirmed.earlier_nodes.sort();
         unconfirmed
     }
 
@@ -234,7 +233,6 @@ async fn ask_all<A: Wire + Send + 'static>(
     }
     for (other, why) in failures {
         match why {
-            NoAnswer::Refused => unconfirmed.earlier_nodes.push(other),
             NoAnswer::Away if mesh.is_ephemeral(&other) => {}
             _ => unconfirmed.missing.push(other),
         }

@@ -19,7 +19,7 @@ const WITNESSES: usize = 3;
 /// Questions at one time. No questions are asked about further members: many losses at once are not missing links.
 const MAX_QUESTIONS: usize = 5 * WITNESSES;
 
-/// Answers the questions of other nodes. Nodes of earlier releases refuse them.
+/// Answers the questions of other nodes.
 pub(crate) fn answer_nodes(mesh: &Mesh) {
     let asked = mesh.clone();
     mesh.answer(&REACHES, move |lost| {
@@ -29,7 +29,7 @@ pub(crate) fn answer_nodes(mesh: &Mesh) {
                 .zone_members()
                 .iter()
                 .any(|member| member.node == lost && is_linked(member));
-            // This node may only be late in noticing the loss. Every release answers the question for its time.
+            // This node may only be late in noticing the loss. Every node answers the question for its time.
             let question = Raw::default();
             Some(
                 is_linked

@@ -44,7 +44,8 @@ pub struct Alert {
     /// Identifies the problem, such as `node_failure:b`: alerts with equal keys are about the same one. Only the first
     /// [`MAX_KEY_BYTES`] are compared.
     pub key: String,
-    /// Another key by which the alert can be cleared, if no alert has that as its key.
+    /// Its type and its node, if the key is derived from another subject. It ends no alert, but tells the alert of a program
+    /// from a node's own: see [`Ongoing::kind`](super::Ongoing::kind).
     #[serde(default)]
     pub former_key: Option<String>,
     /// The observed subject, if other nodes can observe it too, such as the memory of a host.
@@ -56,7 +57,7 @@ pub struct Alert {
     pub title: String,
     /// The component that raised the alert.
     pub source: String,
-    /// The node that has the problem. `None`: the alert comes from an earlier version.
+    /// The node that has the problem. `None` in an alert that an earlier release has stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affected_node: Option<String>,
     /// Whether each node has the problem, and recovers from it, by itself.
@@ -78,7 +79,7 @@ pub struct Alert {
 }
 
 /// What the reporter of an alert has observed since it raised the alert. Nodes share it as this JSON. It only changes what
-/// people are shown, and is not in the digest: nodes up to 0.6.0 drop it.
+/// people are shown, and is not in the digest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Revision {
     /// The higher number wins.

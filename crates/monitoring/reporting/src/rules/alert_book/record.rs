@@ -35,7 +35,7 @@ pub(super) struct Record {
     pub(super) end: Option<End>,
     #[serde(default, skip_serializing_if = "Recoveries::is_empty")]
     recoveries: Recoveries,
-    /// The last end that is known not to come from [expiry]. Like `unlisted`, it is not in the digest: nodes up to 0.4.0 drop both.
+    /// The last end that is known not to come from [expiry]. Like `unlisted`, it is not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cleared_at: Option<Moment>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -345,7 +345,7 @@ impl Raised {
                 .map(|(node, failure)| (node.as_str(), *failure)),
         );
         self.last_ack = self.last_ack.max(other.last_ack);
-        // Nodes of earlier versions pass an alert on without them.
+        // Earlier releases have stored alerts without them.
         self.alert.affected_node = self.alert.affected_node.take().or(other.alert.affected_node);
         let is_cut = self.alert.is_of_prometheus() && self.alert.context.len() < other.alert.context.len();
         if self.alert.context.is_empty() || is_cut {

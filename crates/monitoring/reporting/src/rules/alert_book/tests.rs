@@ -186,7 +186,7 @@ fn an_alert_is_shown_with_all_its_fields() {
 }
 
 #[test]
-fn an_alert_is_cleared_by_its_former_key_only_if_no_other_has_that_key() {
+fn an_alert_is_not_cleared_by_its_former_key() {
     let mut book = book();
     let formerly = |id: &str, key: &str| Alert {
         former_key: Some("store:a".to_owned()),
@@ -197,8 +197,8 @@ fn an_alert_is_cleared_by_its_former_key_only_if_no_other_has_that_key() {
     apply(&mut book, "0 raise 3 store:a error");
     assert_eq!(clear(&mut book, "store:a", minutes(1)), 1);
     assert_eq!(shown(&book), "1 open 1, 2 open 1, 3 cleared 1");
-    assert_eq!(clear(&mut book, "store:a", minutes(1)), 2);
-    assert_eq!(clear(&mut book, "store:a", minutes(1)), 0);
+    assert_eq!(clear(&mut book, "store:a", minutes(2)), 0);
+    assert_eq!(shown(&book), "1 open 1, 2 open 1, 3 cleared 1");
 }
 
 #[test]

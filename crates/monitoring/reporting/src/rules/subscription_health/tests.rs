@@ -415,7 +415,7 @@ fn a_newcomer_learns_which_subscriptions_are_held_back_and_not_what_is_over() {
 }
 
 #[test]
-fn nodes_share_the_json_that_earlier_versions_read() {
+fn nodes_share_the_json_that_other_releases_read() {
     let mut health = watch();
     report(&mut health, "proxy_crashed", at(100));
     let shared = health.share(at(160)).remove(0);

@@ -1,8 +1,8 @@
 //! What expiry does to a record. An alert that expires is not over: it is *unlisted*, and can still be ended.
 //!
-//! Expiry leaves an end at the last moment of the alert, so that older copies do not list it again. Nodes up to 0.4.0 know
-//! only that end, and leave it for [lasting](Entry::lasts) alerts, too. Such an alert is *renewed*: moved behind the end,
-//! with its id and acknowledgement. Those nodes then list it for another hour, and all digests agree again.
+//! Expiry leaves an end at the last moment of the alert, so that older copies do not list it again. Releases up to 0.4.0 have
+//! stored that end for [lasting](Entry::lasts) alerts, too. Such an alert is *renewed*: moved behind the end,
+//! with its id and acknowledgement.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Time ends no problem, also beside nodes up to 0.4.0.
+//! Time ends no problem, also with the records that releases up to 0.4.0 have stored.
 
 use serde_json::{Value, json};
 
@@ -29,8 +29,8 @@ fn learn(book: &mut AlertBook, record: &Value, minute: u64) {
     book.learn(serde_json::from_value(record.clone()).unwrap(), minutes(minute));
 }
 
-/// The record as a node of 0.4.0 sends it that has just put an end at its last alert.
-fn ended_by_released(mut record: Value, is_listed: bool) -> Value {
+/// The record as a node of 0.4.0 has stored it that has just put an end at its last alert.
+fn ended_by_0_4_0(mut record: Value, is_listed: bool) -> Value {
     record["end"] = json!({"at": record["raised"].as_array().unwrap().last().unwrap()["last"], "known_since": 0});
     if !is_listed {
         record["raised"] = json!([]);
@@ -130,7 +130,7 @@ fn an_expired_alert_waits_for_the_recovery_of_its_own_node() {
 }
 
 #[test]
-fn the_expiry_of_a_released_node_is_undone_for_an_alert_of_a_node() {
+fn an_expiry_stored_by_0_4_0_is_undone_for_an_alert_of_a_node() {
     let (mut one, mut other) = (book(), book());
     for host in ["a", "b", "c"] {
         raise(&mut one, at_host(SERVICE, host), minutes(0));
@@ -142,7 +142,7 @@ fn the_expiry_of_a_released_node_is_undone_for_an_alert_of_a_node() {
     learn(&mut other, &sent(&one, 1), 1);
     for (minute, is_listed) in [(61, false), (62, false), (122, true)] {
         let before = sent(&one, minute);
-        learn(&mut one, &ended_by_released(before.clone(), is_listed), minute);
+        learn(&mut one, &ended_by_0_4_0(before.clone(), is_listed), minute);
         learn(&mut one, &before, minute);
         learn(&mut other, &sent(&one, minute), minute);
         for book in [&one, &other] {
@@ -155,20 +155,20 @@ fn the_expiry_of_a_released_node_is_undone_for_an_alert_of_a_node() {
 }
 
 #[test]
-fn the_expiry_of_a_released_node_unlists_an_alert_of_a_program() {
+fn an_expiry_stored_by_0_4_0_unlists_an_alert_of_a_program() {
     let mut book = after("0 raise 1 k error, 1 ack 1 ann");
-    let expired = ended_by_released(sent(&book, 60), false);
+    let expired = ended_by_0_4_0(sent(&book, 60), false);
     learn(&mut book, &expired, 60);
     assert!(book.all().is_empty() && !has_ended(&book, "1", "n"));
 }
 
 #[test]
 fn an_end_that_a_node_has_seen_is_not_undone() {
-    let (mut one, mut beside_released, mut cut_off) = (book(), book(), book());
+    let (mut one, mut with_old_end, mut cut_off) = (book(), book(), book());
     raise(&mut one, own("1", Warning), minutes(0));
-    learn(&mut beside_released, &ended_by_released(sent(&one, 10), true), 10);
+    learn(&mut with_old_end, &ended_by_0_4_0(sent(&one, 10), true), 10);
     learn(&mut cut_off, &sent(&one, 0), 0);
     apply(&mut one, "100 resolve 1 ann, 160 expire");
     learn(&mut cut_off, &sent(&one, 160), 160);
-    assert_eq!([shown(&beside_released), shown(&cut_off)], ["1 cleared 1"; 2]);
+    assert_eq!([shown(&with_old_end), shown(&cut_off)], ["1 cleared 1"; 2]);
 }

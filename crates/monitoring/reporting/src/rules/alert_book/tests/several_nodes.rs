@@ -82,7 +82,7 @@ fn an_alert_ends_when_all_its_nodes_have_recovered() {
         ("0 fail a, 1 recover b, 2 fail b", "open b"),
         ("0 fail b, 1 recover b, 2 fail a, 3 recover b", ""),
         ("0 fail a, 0 fail b, 1 clear store_failure:orders", ""),
-        ("0 fail a, 0 fail b, 1 clear store_failure:b", "open a"),
+        ("0 fail a, 0 fail b, 1 clear store_failure:b", "open a+b"),
         // An acknowledgement covers the nodes that have failed until then.
         ("0 fail a, 1 ack ann, 2 fail a", "acknowledged a"),
         ("0 fail a, 1 ack ann, 2 fail b", "open a+b"),
@@ -145,9 +145,9 @@ fn a_recovery_on_one_side_of_a_partition_does_not_end_a_failure_on_the_other() {
     assert_eq!(one.digest(), other.digest());
 }
 
-/// Earlier versions take a recovery for the end of the key.
+/// Earlier releases have stored a recovery as the end of the key.
 #[test]
-fn a_book_agrees_with_an_earlier_version_once_it_has_its_end() {
+fn a_book_agrees_with_a_stored_end_of_the_key_once_it_has_that_end() {
     let earlier = after_steps("0 fail a, 1 clear store_failure:orders");
     let mut book = after_steps("0 fail a, 1 recover a");
     share(&earlier, &mut book);
