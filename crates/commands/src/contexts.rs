@@ -243,7 +243,6 @@ mod tests {
 
     #[test]
     fn a_file_has_the_form_that_every_release_has_stored() {
-        // The commands of 0.9.0 refuse a file with any other key.
         let released = r#"
             description = "the \"real\" one"
             node = "https://node.example:7480"

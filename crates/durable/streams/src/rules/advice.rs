@@ -19,8 +19,7 @@ pub(crate) enum Doubt {
     NoLink(NodeId, Vec<NodeId>),
     /// A zone is out of reach, and the other zones have not said whether they reach the nodes.
     NoWitness(NodeId),
-    /// The node reaches a member whose gossip does not arrive, so it cannot know who runs. Other nodes get it as `NoWitness`.
-    #[serde(rename(serialize = "no_witness"))]
+    /// The node reaches a member whose gossip does not arrive, so it cannot know who runs.
     OneWay(NodeId),
     /// The node reaches no majority of the members.
     CutOff(NodeId),
