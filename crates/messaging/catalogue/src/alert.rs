@@ -66,8 +66,8 @@ pub struct Alert {
     pub alert_id: Option<String>,
     /// Identifies the problem.
     pub key: String,
-    /// The key that older nodes give the alert, its type and `node`, if that is another: programs may end the alert by
-    /// it. None if the alert is about a node, because the same text can then be the key of another alert.
+    /// Its type and `node`, if the key has another subject. That tells the alert of a program from a node's own. None if the
+    /// alert is about a node, or names its key.
     pub former_key: Option<String>,
     /// What the node has observed, if other nodes can observe the same. For the failure of a member that is its node
     /// and epoch.

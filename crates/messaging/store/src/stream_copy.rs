@@ -59,7 +59,7 @@ impl StreamScan {
     /// # Errors
     /// The files cannot be read at present.
     pub fn copy_next(&mut self, copied: &mut Vec<u8>, bytes: usize, last: u64) -> io::Result<bool> {
-        let (full, mut previous, splits_through) = (copied.len() + bytes, None, self.splits_through);
+        let (full, mut previous) = (copied.len() + bytes, None);
         while copied.len() < full && self.next_number() <= last {
             // First: it leaves the memory only once the files have it.
             if self.copy_newest(copied, last) {
@@ -68,20 +68,12 @@ impl StreamScan {
             }
             let from = self.next_number();
             let put = |header: &StreamHeader, group: &IntactGroup| {
-                let mut put = |numbers: (u64, u64), frames: &[u8]| {
-                    let encoded = match previous.as_ref() == Some(header) {
-                        true => Vec::new(),
-                        false => previous.insert(header.clone()).encode(),
-                    };
-                    put_group(copied, &encoded, group, numbers, frames);
+                let encoded = match previous.as_ref() == Some(header) {
+                    true => Vec::new(),
+                    false => previous.insert(header.clone()).encode(),
                 };
-                match group.first <= splits_through {
-                    true => split(group, put),
-                    false => put(
-                        (group.first, group.last),
-                        &frames_between(group, group.first, group.last),
-                    ),
-                }
+                let frames = frames_between(group, group.first, group.last);
+                put_group(copied, &encoded, group, (group.first, group.last), &frames);
             };
             // Behind damage, the newest group may follow.
             if self.with_next_group(put)?.is_none() && self.next_number() == from {
@@ -94,8 +86,7 @@ impl StreamScan {
     /// Like [`copy_next`](Self::copy_next), but only if the next group is the newest one, and still
     /// [in memory](crate::StreamWriter::append). Returns whether it was. Never blocks.
     pub fn copy_newest(&mut self, copied: &mut Vec<u8>, last: u64) -> bool {
-        let is_whole = self.next_number() > self.splits_through;
-        let Some(newest) = is_whole.then(|| self.take_newest(last)).flatten() else {
+        let Some(newest) = self.take_newest(last) else {
             return false;
         };
         let (numbers, place) = ((newest.first, newest.last), &newest.place);
@@ -107,12 +98,6 @@ impl StreamScan {
             &newest.frames,
         );
         true
-    }
-
-    /// Has each message up to a number copied as a group of its own. That is for nodes that never rewrite a file: they take
-    /// the end of any log for the end of a group.
-    pub fn split_through(&mut self, number: u64) {
-        self.splits_through = number;
     }
 }
 
@@ -179,23 +164,6 @@ fn frames_between(group: &IntactGroup, first: u64, last: u64) -> Bytes {
         }
     });
     frames.freeze()
-}
-
-/// Calls `put` with a group for each message, and an empty group for the numbers between two messages.
-fn split(group: &IntactGroup, mut put: impl FnMut((u64, u64), &[u8])) {
-    let (mut next, mut frame) = (group.first, BytesMut::new());
-    group.for_each(|number, body| {
-        if next < number {
-            put((next, number - 1), &[]);
-        }
-        frame.clear();
-        put_message(1, body, &mut frame);
-        put((number, number), &frame);
-        next = number + 1;
-    });
-    if next <= group.last {
-        put((next, group.last), &[]);
-    }
 }
 
 impl StreamCopy {

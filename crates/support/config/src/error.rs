@@ -223,12 +223,6 @@ pub enum ConfigError {
         /// The address given: unspecified, or with port 0.
         address: SocketAddr,
     },
-    /// Not returned: a node that listens on every address chooses the one to advertise. For programs that name it.
-    #[error(
-        "{setting} is {listen}, every address of this host, so name the one for other nodes: --advertise IP:PORT, \
-         BELLWETHER_ADVERTISE or `advertise` in the file"
-    )]
-    AdvertiseMissing { setting: Setting, listen: SocketAddr },
     /// The configuration asks for a mesh without a cluster secret.
     #[error(
         "{setting} {why}, which needs a cluster secret: make one with `bellwether secret new` and give the same to \

@@ -303,15 +303,12 @@ impl<'a> Session<'a> {
     ) -> Result<Option<Written>, CopyError> {
         let stream = self.stream;
         let last = stream.copying.written.borrow().last;
-        let mut scan = self
+        let scan = self
             .scan
             .take()
             .ok_or_else(|| CopyError::failed("the session is over"))?;
         // `erased` is read before the files are, so the batches are erased at least up to that round.
         let (from, erased) = (scan.next_number(), stream.log.rewrites().erased);
-        if self.orders.is_none() {
-            scan.split_through(stream.with_state(|state| state.rewritten));
-        }
         let (scan, batches, is_whole) = read_batches(stream, scan, from, last).await?;
         let ((purges, count), erasures, rewritten, snapshot) = stream.with_state(|state| {
             let known = self

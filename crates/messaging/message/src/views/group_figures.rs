@@ -24,7 +24,7 @@ pub struct GroupFigures {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_kept: Option<u64>,
     /// Dead letters whose messages are still not done, in any instance or stream. They count over restarts. `None` if there
-    /// are none, and from a node of release 0.4.0 or earlier.
+    /// are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_open: Option<u64>,
     /// Messages that were deleted by retention, or dropped from memory, before they were done. It is an upper bound:

@@ -64,7 +64,7 @@ pub struct InstanceInfo<Text: Ord = String> {
     /// Policy for a subscription whose buffer is full: `drop_oldest` or `disconnect`.
     #[serde(default)]
     pub overflow: Text,
-    /// Storage of published messages: `memory` or `disk`. Empty for nodes of earlier versions.
+    /// Storage of published messages: `memory` or `disk`.
     #[serde(default)]
     pub storage: Text,
     /// Why messages are not on disk although they should be: `full`, `unwritable`, `failed`, `behind` or `in_memory`.

@@ -14,9 +14,9 @@ use crate::{Instance, NodeId, Severity, Timestamp, ZoneName};
 pub struct NodeReport<State = Snapshot> {
     #[serde(flatten)]
     pub snapshot: State,
-    /// The problems that the other fields do not show. `None` from a node of release 0.4.0 or earlier.
+    /// The problems that the other fields do not show. Every node sends them.
     pub own_problems: Option<Vec<OwnProblem>>,
-    /// Number of the known alerts above `info` that are not over. `None` from those releases, and from a node that collects no
+    /// Number of the known alerts above `info` that are not over. `None` from a node that collects no
     /// alerts or has not read them yet.
     pub ongoing_alerts: Option<usize>,
     /// The running peers with which a link is carried, each with the carriers that lead to it.
@@ -28,7 +28,7 @@ pub struct NodeReport<State = Snapshot> {
     /// `None` from a node that keeps no history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryReport>,
-    /// The memory that it may use: the limit of its unit or container, or that of its host. `None` up to release 0.7.0.
+    /// The memory that it may use: the limit of its unit or container, or that of its host.
     pub usable_memory_bytes: Option<u64>,
 }
 
@@ -122,8 +122,6 @@ pub struct ListedEndpoint {
     pub page_waits: bool,
     pub kind: Option<String>,
     pub takes: Option<AlertFilter>,
-    #[serde(default)]
-    pub earlier_nodes: Vec<NodeId>,
     pub failing_since: Option<Timestamp>,
     /// The newest first.
     #[serde(default)]
@@ -135,13 +133,6 @@ pub struct ListedEndpoint {
 pub struct ListedFailure {
     pub at: Timestamp,
     pub reason: String,
-}
-
-impl ListedEndpoint {
-    /// Whether only nodes of earlier releases know its settings.
-    pub fn may_take_anything(&self) -> bool {
-        self.kind.is_none() && self.takes.is_none() && !self.earlier_nodes.is_empty()
-    }
 }
 
 /// The alerts that an on-call service takes.

@@ -156,7 +156,7 @@ pub fn span(time: Duration) -> String {
     }
 }
 
-/// All members with their states, also those that `/v1/members` lacks. Empty if the node runs an earlier release.
+/// All members with their states, also those that `/v1/members` lacks.
 #[derive(Debug, Clone)]
 pub struct Lives {
     pub all: Vec<ListedLife>,

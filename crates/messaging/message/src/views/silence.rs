@@ -123,7 +123,7 @@ pub struct SilenceChange {
     pub silence: Silence,
     /// Nodes that have not confirmed the change. They learn of it when they are back.
     pub missing: Vec<NodeId>,
-    /// Why the silence may not do what is expected, such as a node of an earlier release that does not obey it.
+    /// Why the silence may not do what is expected, such as a node that has not confirmed it.
     pub warnings: Vec<String>,
 }
 

@@ -60,7 +60,7 @@ pub struct Snapshot<
     /// Members without a zone, if the node has one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without_zone: Vec<NodeId>,
-    /// The setting of this name; `None` if the node serves no NATS clients, or is of a release without the setting.
+    /// The setting of this name; `None` if the node serves no NATS clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nats_own_subjects: Option<bool>,
     /// Links that the node has opened.

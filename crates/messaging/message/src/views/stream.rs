@@ -16,7 +16,7 @@ pub struct ListedStream<Settings = Copies, Voting = Failover, Problem = StreamPr
     /// The nodes that keep a copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<String>,
-    /// `None` at a node of an earlier release.
+    /// Whether it goes on by itself when its home is lost, and its voters.
     pub failover: Option<Voting>,
     /// Whether its copies follow the size of the mesh, because nobody has chosen a number.
     #[serde(default)]
@@ -97,7 +97,7 @@ impl ListedStream {
         }
     }
 
-    /// Its problems, the most urgent first. A node of an earlier release only says why a stream cannot be used.
+    /// Its problems, the most urgent first. For some errors, a node only says why the stream cannot be used.
     pub fn problems(&self) -> Vec<StreamProblem> {
         let (kind, name) = self.known_as();
         match &self.problem {

@@ -27,7 +27,7 @@ pub struct SeriesList {
     /// Zones that the node does not reach. It may know neither their nodes nor their series.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached_zones: Vec<String>,
-    /// Nodes whose version has no series.
+    /// Always empty. The commands of 0.9.0 cannot read a list without it.
     pub too_old: Vec<NodeId>,
     /// Whether series were left out that the client may not see.
     #[serde(rename = "withheld", default, skip_serializing_if = "std::ops::Not::not")]

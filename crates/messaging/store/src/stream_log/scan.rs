@@ -22,8 +22,6 @@ pub struct StreamScan {
     open: Option<OpenFile>,
     /// Where to continue while no file is open.
     bookmark: Option<Bookmark>,
-    /// See [`split_through`](Self::split_through).
-    pub(crate) splits_through: u64,
 }
 
 /// Where a [`StreamScan`] can continue without reading its file from the beginning.
@@ -99,7 +97,6 @@ impl StreamScan {
             next: from.max(1),
             open: None,
             bookmark: None,
-            splits_through: 0,
         }
     }
 

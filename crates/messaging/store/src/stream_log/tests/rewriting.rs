@@ -97,10 +97,9 @@ fn a_copy_that_ends_anywhere_goes_on_from_rewritten_files() {
         copy_up_to(last, &stream, copy);
     }
     thin_out(&stream.writer.seal(SALT)).unwrap();
-    for (mut copy, splits) in copies.into_iter().zip([0, 40].into_iter().cycle()) {
+    for mut copy in copies {
         let had = copy.last();
         let (mut scan, mut copied) = (StreamScan::new(stream.log.clone(), had + 1), Vec::new());
-        scan.split_through(splits);
         assert!(scan.copy_next(&mut copied, usize::MAX / 2, 40).unwrap());
         copy.append(copied.into(), None).unwrap();
         let expected: Vec<u64> = (1..=40).filter(|number| *number <= had || number % 3 == 0).collect();
