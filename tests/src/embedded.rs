@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::config::Storage;
+use bellwether::config::{Secrets, Storage};
 use bellwether::messages::Source;
+use bellwether::status::MemberState;
 use bellwether::subscriptions::FeedPosition;
 use bellwether::{
-    Config, Delivery, Draft, Envelope, Instance, Member, MemberState, Node, NodeBuilder, NodeId, Pattern, Secrets,
-    Subscription, Topic,
+    Config, Delivery, Draft, Envelope, Instance, Member, Node, NodeBuilder, NodeId, Pattern, Subscription, Topic,
 };
 use serde_json::Value;
 
@@ -138,7 +138,11 @@ pub async fn subscribe_to_all(node: &Node, instance: Instance, topics: &[&str]) 
     let (subscription, mut report) = subscribed.expect("the node accepts the subscription");
     // The node answers after two seconds, which may be too few on a busy machine.
     if !report.is_complete() {
-        report = soon("all nodes confirm the subscription", node.became_live(&subscription)).await;
+        report = soon(
+            "all nodes confirm the subscription",
+            node.internals().became_live(&subscription),
+        )
+        .await;
     }
     assert!(report.is_complete(), "{report:?}");
     subscription

@@ -42,6 +42,7 @@ mod processes {
     mod stored;
     mod streams;
     mod team;
+    mod too_old;
     mod trends;
     mod unauthenticated_peers;
     mod user_names;

@@ -79,13 +79,13 @@ pub struct Claims {
     /// The permissions of its holder.
     #[serde(rename = "may")]
     pub grant: Grant,
-    /// For the token of a user: the principal that has asked a node for it. Nodes of 0.6.0 and earlier refuse such a token.
+    /// For the token of a user: the principal that has asked a node for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maker: Option<String>,
     /// The token of the maker, if it had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maker_token: Option<TokenId>,
-    /// The limits that the maker has given its user. Nodes of 0.7.0 refuse a token that has some.
+    /// The limits that the maker has given its user.
     #[serde(default, skip_serializing_if = "LimitsOverride::is_empty")]
     pub limits: LimitsOverride,
 }

@@ -53,8 +53,9 @@ impl Connection {
             None => None,
             Some(token) => Some(token.header().map_err(misconfigured)?),
         };
-        let header =
-            |text: &str| HeaderValue::from_str(text).map_err(|source| CallError::Unsendable { source: source.into() });
+        let header = |text: &str| {
+            HeaderValue::from_bytes(text.as_bytes()).map_err(|source| CallError::Unsendable { source: source.into() })
+        };
         let host = header(&node.authority())?;
         let user_agent = options.user_agent.as_deref().map(header).transpose()?;
         let http = match timeout(options.connect_timeout, Self::open(settings)).await {

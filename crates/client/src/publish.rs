@@ -217,7 +217,7 @@ impl Client {
     ) -> Result<Bytes, PublishError> {
         let mut attempts = Attempts::begin(self);
         loop {
-            let mut request = attempts.request(query).header(CONTENT_TYPE, content_type);
+            let mut request = attempts.request(query).header(CONTENT_TYPE, content_type.as_bytes());
             for (name, value) in headers {
                 request = request.header(name, value);
             }
@@ -290,7 +290,7 @@ fn request_headers(headers: HeadersView<'_>) -> Option<Vec<(HeaderName, HeaderVa
     let each = headers.iter().map(|(name, value)| {
         let is_unchanged = !name.bytes().any(|byte| byte.is_ascii_uppercase()) && value.trim() == value;
         let name = HeaderName::try_from(format!("{HEADER_PREFIX}{name}")).ok()?;
-        Some((name, HeaderValue::from_str(value).ok()?)).filter(|_| is_unchanged)
+        Some((name, HeaderValue::from_bytes(value.as_bytes()).ok()?)).filter(|_| is_unchanged)
     });
     each.collect()
 }

@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use bellwether::config::{DEFAULT_HTTP, Flag, Form, SecretSource, Setting, Value, on_this_host};
-use bellwether::{Config, ConfigError, Layer, with_stored_name};
+use bellwether::config::{ConfigError, DEFAULT_HTTP, Flag, Form, Layer, SecretSource, Setting, Value, on_this_host};
+use bellwether::{Config, with_stored_name};
 use bellwether_client::NodeAddress;
 use bellwether_text::{expand_home, value};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_client::{CallError, Client, Member, MeshWatch};
-use bellwether_message::views::report::NodeReport;
+use bellwether_message::views::Snapshot;
 use bellwether_message::views::roster::{ListedMember, Liveness, near_members};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -29,7 +29,7 @@ pub(crate) async fn members(client: &Client) -> Result<Vec<Member>, CallError> {
 pub(crate) async fn collect(
     client: &Client,
     members: &[Member],
-    mut on_snapshot: impl FnMut(NodeReport),
+    mut on_snapshot: impl FnMut(Snapshot),
 ) -> Result<Option<String>, CallError> {
     let up = members.iter().filter(|member| member.is_up());
     let mut missing: BTreeMap<_, _> = up.map(|member| (member.node.clone(), PER_NODE)).collect();
@@ -41,8 +41,8 @@ pub(crate) async fn collect(
     while !missing.is_empty()
         && let Ok(Some(event)) = timeout_at(deadline, events.recv()).await
     {
-        let report = match event {
-            Event::Snapshot(report) => report,
+        let snapshot = match event {
+            Event::Snapshot(snapshot) => snapshot,
             Event::Lost(reason) => {
                 lost = Some(reason);
                 deadline = last_deadline.min(Instant::now() + TIMEOUT);
@@ -50,7 +50,6 @@ pub(crate) async fn collect(
             }
         };
         lost = None;
-        let snapshot = &report.snapshot;
         if let Some(count) = missing.get_mut(&snapshot.node) {
             *count -= 1;
             if *count == 0 {
@@ -66,7 +65,7 @@ pub(crate) async fn collect(
                 missing.remove(&down.node);
             }
         }
-        on_snapshot(*report);
+        on_snapshot(*snapshot);
     }
     Ok(lost)
 }
@@ -74,7 +73,7 @@ pub(crate) async fn collect(
 /// An event of the stream.
 #[derive(Debug)]
 pub(crate) enum Event {
-    Snapshot(Box<NodeReport>),
+    Snapshot(Box<Snapshot>),
     /// The connection is lost, for this reason. No snapshots arrive until it is restored.
     Lost(String),
 }

@@ -2,8 +2,9 @@
 
 use std::str::FromStr;
 
+use bellwether::messages::{MessageIdError, TimestampError};
 use bellwether::subscriptions::ResumeTokenError;
-use bellwether::{Instance, MessageId, MessageIdError, ReplayFrom, Timestamp, TimestampError};
+use bellwether::{Instance, MessageId, ReplayFrom, Timestamp};
 use bellwether_text::excerpt;
 
 /// Where a stream starts: `live`, `earliest`, `last:N`, `id:ID` or `time:RFC3339`. Applies to every instance of the
@@ -110,7 +111,9 @@ pub enum BeginningError {
 mod tests {
     use std::sync::Arc;
 
-    use bellwether::{Epoch, FeedPosition, NodeId, Source};
+    use bellwether::NodeId;
+    use bellwether::messages::{Epoch, Source};
+    use bellwether::subscriptions::FeedPosition;
 
     use super::*;
 

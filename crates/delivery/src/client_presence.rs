@@ -77,7 +77,7 @@ impl ClientPresence {
     pub(crate) fn open(node: &Node, session: &Session, request: PresenceRequest) -> Result<Self, Refusal> {
         let (caller, instance, topic) = (session.caller(), request.instance, request.topic);
         may_see(caller, instance, &topic)?;
-        let (presence, room) = (node.presence(), Room::new(instance, &topic));
+        let (presence, room) = (node.internals().presence(), Room::new(instance, &topic));
         let watcher = request.watches.then(|| watch(node, session, &room)).transpose()?;
         let user = session.user().filter(|_| request.watches);
         let entered = request.enters.map(|data| match caller.user_name() {
@@ -138,7 +138,7 @@ pub async fn watch_room(node: &Node, session: &Session, instance: Instance, topi
 
 fn watch(node: &Node, session: &Session, room: &Room) -> Result<Watcher, Full> {
     let rooms_of_user = session.user().map(|user| user.rooms.sum() + 1);
-    node.presence().watch(room, rooms_of_user)
+    node.internals().presence().watch(room, rooms_of_user)
 }
 
 /// A room needs the right to subscribe to its topic, under the name that the topic has inside the mesh.

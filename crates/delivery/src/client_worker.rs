@@ -119,7 +119,7 @@ impl ClientWorker {
         max_bytes: usize,
     ) -> Poll<Result<Vec<Job>, Refusal>> {
         if self.waiting.is_empty() {
-            let is_full = self.node.client_memory().output.is_full();
+            let is_full = self.node.internals().client_memory().output.is_full();
             let max_bytes = if is_full { max_bytes.min(SMALL_BYTES) } else { max_bytes };
             self.waiting = ready!(self.worker.poll_many(context, max, max_bytes)).unwrap_or_default();
         }
@@ -212,7 +212,7 @@ fn create(
     check_access(node, caller, name, &settings)?;
     if node.set_group(name, settings.clone())? {
         let created = serde_json::json!(settings);
-        node.audit(
+        node.internals().audit(
             caller.name(),
             Change::between("work_group", name.as_str(), &serde_json::Value::Null, &created),
         );

@@ -121,7 +121,7 @@ impl Connections {
                         let extra = self.is_full().then(|| self.extra.clone());
                         let rank = Cell::new(Arc::strong_count(&OPEN));
                         let serving = Box::pin(RANK.scope(rank, serve(client, extra.is_some())));
-                        let serving = Box::pin(Place::serve(self.node.client_memory().clone(), self.node.uptime(), serving));
+                        let serving = Box::pin(Place::serve(self.node.internals().client_memory().clone(), self.node.uptime(), serving));
                         let (place, may_join_node) = ((OPEN.clone(), extra), self.may_join_node);
                         self.tasks.spawn(async move {
                             serve_client(serving, may_join_node).await;
@@ -173,7 +173,7 @@ impl Connections {
         if has_files && !self.has_too_many_idle() {
             return false;
         }
-        self.node.client_memory().refused.add(1);
+        self.node.internals().client_memory().refused.add(1);
         if let Some(occasions) = self.refusals.count(1) {
             let protocol = self.protocol;
             match has_files {
@@ -251,7 +251,7 @@ fn admit(node: &Node, what: &str, part: impl FnOnce(usize) -> usize) -> Result<(
     if open.min(RANK.try_with(Cell::get).unwrap_or(open)) <= most {
         return Ok(());
     }
-    node.client_memory().refused.add(1);
+    node.internals().client_memory().refused.add(1);
     let words = format!(
         "this node has no place for more {what}: its limit of {lacking} allows {most}; try another node, or again later"
     );
@@ -266,7 +266,7 @@ pub fn serve_without_socket<S: Future<Output = ()>, F: FnOnce() -> S>(
     let (place, node) = (OPEN.clone(), node.clone());
     async move {
         Place::serve(
-            node.client_memory().clone(),
+            node.internals().client_memory().clone(),
             node.uptime(),
             Box::pin(async { serve().await }),
         )
@@ -279,5 +279,5 @@ pub fn serve_without_socket<S: Future<Output = ()>, F: FnOnce() -> S>(
 fn max_open(node: &Node) -> (usize, &'static str) {
     let files = getrlimit(Resource::Nofile).current;
     let files = files.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX));
-    (files - (files / 3).min(RESERVED_FILES), "open files").min((node.max_connections(), "memory"))
+    (files - (files / 3).min(RESERVED_FILES), "open files").min((node.internals().max_connections(), "memory"))
 }

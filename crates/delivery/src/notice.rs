@@ -12,7 +12,7 @@ enum Notice<'a> {
     Live(Live<&'a [NodeId]>),
 }
 
-/// The kind of a delivery and its JSON. `None` for messages, whose JSON is a [`MessageJson`](bellwether::MessageJson).
+/// The kind of a delivery and its JSON. `None` for messages, whose JSON is a [`MessageJson`](bellwether::messages::MessageJson).
 ///
 /// - `gap`: messages that will not be delivered: `{"instance","node","epoch","first","last","count","cause","exact"}`.
 ///   `count` is an upper bound unless `exact` is true.

@@ -11,8 +11,9 @@ use std::task::{Context, Poll, ready};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bellwether::messages::MessageJson;
 use bellwether::streams::Page;
-use bellwether::{Envelope, MessageJson, ReadRoom, Reservation};
+use bellwether::{Envelope, ReadRoom, Reservation};
 use bellwether_lock::Mutex;
 use bellwether_message::HeldOnce;
 use bellwether_message::cloud_event::CloudEvent;
@@ -390,7 +391,8 @@ pub fn share_equal(answer: &[u8]) -> Vec<Bytes> {
 mod tests {
     use std::task::Waker;
 
-    use bellwether::{ClientMemory, ContentType, Draft, Instance, Topic};
+    use bellwether::messages::ContentType;
+    use bellwether::{ClientMemory, Draft, Instance, Topic};
     use bellwether_message::{Sealer, Source, Timestamp};
 
     use super::*;

@@ -9,10 +9,10 @@ use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
 use bellwether::look_alike_warning;
-use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
+use bellwether::messages::{ContentType, EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched, Wakeups};
 use bellwether::streams::APPENDED_AS;
-use bellwether::{Confirm, ContentType, Draft, Instance, MessageId, Node, Timestamp, Topic};
+use bellwether::{Confirm, Draft, Instance, MessageId, Node, Timestamp, Topic};
 use bellwether_access::{Caller, Session};
 use serde_json::value::RawValue;
 
@@ -105,7 +105,7 @@ impl Publication {
         while published < alike.len() {
             // The node may take fewer, such as on a topic with another spelling.
             let part = alike.iter().skip(published).take(TOGETHER).copied();
-            let (seqs, outcome) = node.publish_run(instance, &mut draft, part, &mut wakeups);
+            let (seqs, outcome) = node.internals().publish_many(instance, &mut draft, part, &mut wakeups);
             published += seqs.count();
             if outcome.is_err() {
                 break;
@@ -135,7 +135,9 @@ impl Publication {
     pub(crate) async fn search(&mut self, node: &Node, session: &Session) -> Result<Searched, Refusal> {
         self.check(node, session)?;
         let is_first = self.assurance.is_first_attempt(&self.draft);
-        let searching = node.search_elsewhere(self.instance, &self.draft, self.assurance.attempt(), is_first);
+        let searching =
+            node.internals()
+                .search_elsewhere(self.instance, &self.draft, self.assurance.attempt(), is_first);
         Ok(searching.await?)
     }
 
@@ -201,7 +203,9 @@ impl Publication {
 
     /// Whether no earlier attempt has published the message. Fails with [`Reason::UnknownOutcome`] if that is unknown.
     fn is_new(&self, node: &Node) -> Result<bool, Refusal> {
-        let before = node.published_before(self.instance, &self.draft, self.assurance.attempt())?;
+        let before = node
+            .internals()
+            .published_before(self.instance, &self.draft, self.assurance.attempt())?;
         Ok(before.is_none())
     }
 
@@ -217,15 +221,16 @@ impl Publication {
         session: &Session,
         on_published: &(dyn Fn(&MessageId) + Sync),
     ) -> Result<PublishReceipt, Refusal> {
-        let change = node.change_by(self.instance, &self.draft);
+        let change = node.internals().change_by(self.instance, &self.draft);
         let mut receipt = self.publish_searched(searched, node, session, on_published).await?;
         let is_alone = !receipt.duplicate
             && node
+                .internals()
                 .mesh()
                 .is_some_and(|mesh| !mesh.has_joined() && mesh.living().len() == 1);
         receipt.warning = look_alike_warning(self.instance, &self.draft).or(is_alone.then_some(NOT_JOINED));
         if let Some(change) = change.filter(|_| !receipt.duplicate) {
-            node.audit(session.caller().name(), *change);
+            node.internals().audit(session.caller().name(), *change);
         }
         Ok(receipt)
     }
@@ -248,17 +253,18 @@ impl Publication {
         } = self.assurance;
         if let Some(due) = due {
             let (caller, publisher) = (session.caller(), session.caller().name());
-            let later = Later {
-                due,
-                publisher,
-                attempt,
-            };
             let share = if caller.has_administer_permission() {
                 Share::All
             } else {
                 Share::Half
             };
-            return receipt_of(node.publish_later_within(instance, draft, later, share).await);
+            let later = Later {
+                due,
+                publisher,
+                attempt,
+                share,
+            };
+            return receipt_of(node.publish_later(instance, draft, later).await);
         }
         // Check for responders first: after "no responders" the request must not be delivered.
         if draft.reply_to.is_some() && !node.is_wanted(instance, draft.topic.as_str()) && self.is_new(node)? {
@@ -282,9 +288,10 @@ impl Publication {
             });
         }
         let (confirmed, duplicate) = node
-            .publish_once_telling(instance, draft, attempt, (confirm, within), on_published)
+            .internals()
+            .publish_once_confirmed(instance, draft, attempt, (confirm, within), on_published)
             .await?;
-        let mesh = node.mesh().filter(|_| confirm == Confirm::All);
+        let mesh = node.internals().mesh().filter(|_| confirm == Confirm::All);
         Ok(PublishReceipt {
             duplicate,
             is_confirmed: confirmed.is_confirmed(),

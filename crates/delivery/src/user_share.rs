@@ -40,9 +40,9 @@ pub(crate) async fn wait_to_subscribe(node: &Node, session: &Session, enters: bo
 /// What a subscription may take whose patterns are [held](hold_patterns).
 pub(crate) fn share_of(node: &Node, name: &str, user: &UserAccount) -> UserShare {
     UserShare {
-        max_patterns: node.max_patterns_for_user(user.patterns.sum()),
+        max_patterns: node.internals().max_patterns_for_user(user.patterns.sum()),
         replay_turn: user.replay_turn.clone(),
-        replay_memory: node.client_memory().of_user(name),
+        replay_memory: node.internals().client_memory().of_user(name),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the users of an application may not do, whatever their topics, and the stamp on their messages.
 
-use bellwether::messages::IDEMPOTENCY_KEY;
-use bellwether::{Draft, HeaderError, Headers, Instance};
+use bellwether::messages::{HeaderError, IDEMPOTENCY_KEY};
+use bellwether::{Draft, Headers, Instance};
 use bellwether_access::Caller;
 use bellwether_message::{USER, USER_DATA_PREFIX};
 

@@ -45,10 +45,10 @@ pub(crate) async fn run(node: Node, advertise: Option<String>, urls: watch::Send
     let Some(announcements) = subscribe(&node) else {
         return;
     };
-    let mut live = pin!(node.became_live(&announcements));
+    let mut live = pin!(node.internals().became_live(&announcements));
     let mut announcements = Some(announcements);
     let mut addresses = AddressBook::new(node.id().clone(), advertise.clone());
-    let mut checks = node.interval(CHECK_INTERVAL);
+    let mut checks = node.internals().interval(CHECK_INTERVAL);
     let (mut countdown, mut newcomers) = (0, 0);
     let (mut has_introduced, mut answer_at) = (false, None);
     loop {
@@ -96,7 +96,7 @@ pub(crate) async fn run(node: Node, advertise: Option<String>, urls: watch::Send
 }
 
 fn members(node: &Node) -> BTreeSet<NodeId> {
-    node.living().into_iter().map(|(node, _)| node).collect()
+    node.internals().living().into_iter().map(|(node, _)| node).collect()
 }
 
 /// Waits for the next delivery; forever once the subscription has ended. Cancel safe.
@@ -112,7 +112,7 @@ async fn next(subscription: &mut Option<Subscription>) -> Delivery {
 
 fn subscribe(node: &Node) -> Option<Subscription> {
     let pattern = Pattern::new("$bw:nats:*").ok()?;
-    let subscribed = node.subscribe_at_once(INSTANCE, [pattern]);
+    let subscribed = node.internals().subscribe_at_once(INSTANCE, [pattern], None);
     subscribed
         .inspect_err(|err| tracing::warn!(%err, "NATS clients will not get the addresses of other nodes"))
         .ok()

@@ -6,10 +6,10 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use bellwether::event_types::NEWEST;
-use bellwether::messages::EXPIRES_AT;
+use bellwether::messages::{ContentType, DEFAULT_EVENT, EXPIRES_AT};
 use bellwether::publishing::Attempt;
 use bellwether::streams::APPENDED_AS;
-use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, Instance, Node, NodeId, Timestamp, Topic};
+use bellwether::{Draft, Headers, Instance, Node, NodeId, Timestamp, Topic};
 use bellwether_message::LONG_SUBJECT;
 use bellwether_text::quantity;
 
@@ -123,7 +123,9 @@ impl DraftBuilder {
 
     /// Whether a message with the key of the prepared draft was published on its topic before.
     pub(crate) fn is_published(&self, node: &Node, instance: Instance) -> bool {
-        let before = node.published_before(instance, &self.draft, Attempt::default());
+        let before = node
+            .internals()
+            .published_before(instance, &self.draft, Attempt::default());
         before.is_ok_and(|message| message.is_some())
     }
 

@@ -9,9 +9,9 @@
 
 use std::io::Write;
 
-use bellwether::messages::{EXPIRES_AT, IDEMPOTENCY_KEY};
+use bellwether::messages::{ContentType, DEFAULT_EVENT, EXPIRES_AT, Head, IDEMPOTENCY_KEY};
 use bellwether::streams::{APPENDED_AS, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED, is_of_stream};
-use bellwether::{ContentType, DEFAULT_EVENT, Envelope, Head, Instance, Timestamp};
+use bellwether::{Envelope, Instance, Timestamp};
 use bellwether_delivery::{Inserted, write_payload};
 use bellwether_message::copy::COPIED_FROM;
 use bellwether_message::{LONG_SUBJECT, USER, USER_DATA_PREFIX};

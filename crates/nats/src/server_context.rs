@@ -65,7 +65,11 @@ impl ServerContext {
         Self {
             names: AtomicU64::new(0),
             random: RandomState::default(),
-            definitions: StoredRegister::new(Definitions::new(node.id().clone()), node.disk().clone(), folder),
+            definitions: StoredRegister::new(
+                Definitions::new(node.id().clone()),
+                node.internals().disk().clone(),
+                folder,
+            ),
             naming: match settings.own_subjects {
                 true => Naming::Own,
                 false => Naming::Instances,
@@ -112,7 +116,7 @@ impl ServerContext {
         }
         self.change_definitions(|definitions| definitions.delete_consumer(stream.name(), name, Timestamp::now()));
         if let Some(change) = self.change_of_consumer(stream, name, &before) {
-            self.node.audit(by, change);
+            self.node.internals().audit(by, change);
         }
     }
 

@@ -58,7 +58,7 @@ impl Adapter for OfNode {
     fn subscribe(&self, instance: Instance, pattern: Pattern, at_once: bool) -> Opening<'_, (MessageId, Draft)> {
         Box::pin(async move {
             let subscription = match at_once {
-                true => self.0.subscribe_at_once(instance, [pattern.clone()]),
+                true => self.0.internals().subscribe_at_once(instance, [pattern.clone()], None),
                 false => self.0.subscribe(instance, [pattern.clone()]).await.map(|it| it.0),
             };
             let reader = Reader {
@@ -110,7 +110,11 @@ impl Reader {
                 Delivery::Message(message) => break Ok((message.id(), message.to_draft())),
                 // The instance's policy has ended the subscription, which reads too slowly.
                 Delivery::Gap(gap) if gap.cause == GapCause::Disconnected => {
-                    match self.node.subscribe_at_once(gap.instance, [self.pattern.clone()]) {
+                    match self
+                        .node
+                        .internals()
+                        .subscribe_at_once(gap.instance, [self.pattern.clone()], None)
+                    {
                         Ok(subscription) => self.subscription = subscription,
                         Err(err) => return Some((Err(Error::failed(err)), None)),
                     }

@@ -58,6 +58,7 @@ mod directory_lock;
 mod durable;
 mod hooks;
 pub mod host;
+mod internals;
 mod messaging;
 mod monitoring;
 mod node;
@@ -84,6 +85,8 @@ pub use self::directory_lock::is_in_use;
 pub use self::durable::backup;
 #[doc(inline)]
 pub use self::durable::{processes, streams, work};
+#[doc(hidden)]
+pub use self::internals::Internals;
 #[doc(hidden)]
 pub use self::messaging::known_members::remembered_members;
 #[doc(hidden)]
@@ -191,25 +194,6 @@ pub mod status {
     #[doc(inline)]
     pub use bellwether_message::views::{ClientInfo, Subscriber};
 }
-
-// Earlier versions had every name at the root, where programs still find them.
-#[doc(hidden)]
-#[deprecated = "import it from its module"]
-pub use {
-    self::{host::*, keys::*, messages::*, publishing::*, status::*, subscriptions::*},
-    bellwether_config::{
-        Alerting, ConfigError, HealthMonitoring, InstanceSettings, IntegrationSettings, Layer, Overflow, Secrets,
-    },
-    bellwether_reporting::{
-        alerts::*,
-        emitters::{EmitterPool, EmitterSettings},
-        integration::{BatchCounts, Compatibility, Details, IntegrationStatus, Outcome as BroadcastOutcome, Sent},
-        log_bridge::*,
-        metrics::*,
-        subscription_health::SubscriptionHealthTracker,
-        subscription_health::circuit_breaker::{BreakerHandle, BreakerOptions},
-    },
-};
 
 /// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]

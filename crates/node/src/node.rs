@@ -21,6 +21,7 @@ pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
 use crate::durable::Durable;
 use crate::event_types::EventTypes;
+use crate::internals::Internals;
 use crate::messaging::Messaging;
 use crate::monitoring::Monitoring;
 
@@ -82,14 +83,6 @@ impl Node {
         self.broker().storage_problem(instance)
     }
 
-    /// When a message of this node was published. `None` if it is no longer in memory.
-    pub fn published_at(&self, id: &MessageId) -> Option<Timestamp> {
-        let mut found = Vec::new();
-        self.broker().read_feed(id.instance, id.seq, 1, &mut found);
-        let found = found.first().filter(|found| found.id() == *id)?;
-        Some(found.timestamp())
-    }
-
     /// Largest payload in bytes that an instance accepts, by the configuration in force now.
     pub fn max_payload_bytes(&self, instance: Instance) -> usize {
         self.broker().max_payload_bytes(instance)
@@ -134,9 +127,8 @@ impl Node {
         &self.messaging().former_names
     }
 
-    /// The node's part of the mesh, for listeners that share records with listeners of other nodes.
-    #[doc(hidden)]
-    pub fn mesh(&self) -> Option<&Mesh> {
+    /// The node's part of the mesh. `None` without a cluster secret.
+    pub(crate) fn mesh(&self) -> Option<&Mesh> {
         self.messaging().mesh.as_ref()
     }
 
@@ -243,12 +235,6 @@ impl Node {
         self.mesh().map(Mesh::address)
     }
 
-    /// The time by this node's clock, which a simulation replaces.
-    #[doc(hidden)]
-    pub fn timestamp(&self) -> Timestamp {
-        self.broker().timestamp()
-    }
-
     pub(crate) fn messaging(&self) -> &Messaging {
         &self.inner.messaging
     }
@@ -259,5 +245,20 @@ impl Node {
 
     pub(crate) fn monitoring(&self) -> &Monitoring {
         &self.inner.monitoring
+    }
+}
+
+impl Internals<'_> {
+    /// When a message of this node was published. `None` if it is no longer in memory.
+    pub fn published_at(self, id: &MessageId) -> Option<Timestamp> {
+        let mut found = Vec::new();
+        self.node.broker().read_feed(id.instance, id.seq, 1, &mut found);
+        let found = found.first().filter(|found| found.id() == *id)?;
+        Some(found.timestamp())
+    }
+
+    /// The time by this node's clock, which a simulation replaces.
+    pub fn timestamp(self) -> Timestamp {
+        self.node.broker().timestamp()
     }
 }

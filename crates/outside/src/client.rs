@@ -171,7 +171,7 @@ impl Client {
         }
         let [date, asked] = [DATE, RETRY_AFTER].map(|name| response.headers().get(name)?.to_str().ok());
         let date = date.and_then(http_date);
-        let now = date.unwrap_or_else(|| self.connector.transport.node.timestamp());
+        let now = date.unwrap_or_else(|| self.connector.transport.node.internals().timestamp());
         let retry_after = asked.and_then(|text| retry_after(text, now));
         let body = Limited::new(response.into_body(), ANSWER_BYTES).collect();
         let body = match timeout(BODY_TIMEOUT, body).await {

@@ -111,7 +111,9 @@ impl Endpoints {
     /// [removed](Self::remove). Returns whether anything has changed, secrets included.
     pub fn configure(&self, mut settings: Settings) -> bool {
         let inner = &self.inner;
-        let changed_at = *settings.changed_at.get_or_insert_with(|| inner.node.timestamp());
+        let changed_at = *settings
+            .changed_at
+            .get_or_insert_with(|| inner.node.internals().timestamp());
         for (name, endpoint) in &settings.endpoints {
             // From now on, messages wait for it, whichever node will send them.
             if !endpoint.kind.is_on_call()
@@ -179,12 +181,15 @@ impl Inner {
     /// Whether the endpoint is neither paused nor disabled.
     pub(crate) fn is_on(&self, name: &EndpointName) -> bool {
         let switch: Option<Switch> = self.shared.get(&keys::switch(name));
-        switch.is_none_or(|switch| switch.is_on(self.node.timestamp()))
+        switch.is_none_or(|switch| switch.is_on(self.node.internals().timestamp()))
     }
 
     /// Whether this node is not ephemeral.
     pub(crate) fn is_lasting(&self) -> bool {
-        self.node.mesh().is_none_or(|mesh| !mesh.is_ephemeral(self.node.id()))
+        self.node
+            .internals()
+            .mesh()
+            .is_none_or(|mesh| !mesh.is_ephemeral(self.node.id()))
     }
 
     /// The endpoints that clients have defined.

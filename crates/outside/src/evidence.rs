@@ -93,7 +93,9 @@ impl Evidence {
             ..Search::default()
         };
         let (all, search) = (Pattern::new("*").ok()?, Some((search, caller.clone())));
-        let opened = node.subscribe_without_report(Instance::Logging, [all], options, search, None);
+        let opened = node
+            .internals()
+            .subscribe_without_report(Instance::Logging, [all], options, search, None);
         let (mut subscription, mut found) = (opened.await.ok()?, Vec::new());
         loop {
             match subscription.next().await? {

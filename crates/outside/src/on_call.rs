@@ -276,7 +276,7 @@ fn hands_over(sending: &Sending, trouble: Option<Trouble>) -> bool {
 
 /// The time of this node, unless the `clock` of the service, or else the clocks of most nodes, show that it is wrong.
 fn time_at_service(sending: &Sending, clock: Option<(Timestamp, Instant)>) -> Timestamp {
-    let own = sending.node.timestamp();
+    let own = sending.node.internals().timestamp();
     let other = clock.map_or_else(
         || sending.node.alerts().mesh_time(),
         |(date, at)| date.after(at.elapsed()),
@@ -293,9 +293,25 @@ pub(crate) fn differ(one: Timestamp, other: Timestamp) -> bool {
 pub(crate) fn for_client(request: Option<Request>) -> Result<(HeaderMap, Bytes), PostError> {
     let (request, mut headers) = (request.ok_or(PostError::Invalid)?, HeaderMap::new());
     for (name, value) in request.headers {
-        let mut value = HeaderValue::try_from(value).map_err(|_| PostError::Invalid)?;
+        // As text, a value would have to be ASCII.
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| PostError::Invalid)?;
         value.set_sensitive(AUTHORIZATION == name);
         headers.insert(name, value);
     }
     Ok((headers, request.body.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_may_have_other_characters_than_ascii() {
+        let request = Request {
+            headers: vec![("authorization", "Bearer größe".to_owned())],
+            body: Vec::new(),
+        };
+        let (headers, _) = for_client(Some(request)).unwrap();
+        assert_eq!(headers[AUTHORIZATION].as_bytes(), "Bearer größe".as_bytes());
+    }
 }

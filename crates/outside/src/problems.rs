@@ -69,9 +69,11 @@ impl Problems {
         let without_sender = BTreeMap::from_iter(without_sender.iter().filter(|(name, _)| is_on_call(shared, name)));
         let has_record = |prefix: &str, name: &str| shared.changed_by(&format!("{prefix}{name}")).is_some();
         let (kind, given_up) = (Kind::EndpointDisabled, given_up(shared));
-        node.keeper().report(kind, own_part(inner, kind, &given_up), |alert| {
-            !given_up.contains_key(&alert.subject) && has_record(keys::SWITCHES, &alert.subject)
-        });
+        node.internals()
+            .keeper()
+            .report(kind, own_part(inner, kind, &given_up), |alert| {
+                !given_up.contains_key(&alert.subject) && has_record(keys::SWITCHES, &alert.subject)
+            });
 
         let (kind, mut failing) = (Kind::EndpointFailing, failing(shared));
         failing.retain(|name, _| !without_sender.contains_key(name));
@@ -87,17 +89,19 @@ impl Problems {
             of_heartbeat
                 .map(|words| problem(kind, &format!("{HEARTBEAT}{}", node.id()), words).severity(Severity::Warning)),
         );
-        node.keeper().report(kind, own, |alert| match &alert.subject {
-            name if name.starts_with(HEARTBEAT) => speaks_for(node, &alert.reporter) && self.heartbeat.is_well,
-            name if failing.contains_key(name) || without_sender.contains_key(name) => false,
-            name => has_record(keys::HEALTH, name) || has_record(keys::ON_CALL, name),
-        });
+        node.internals()
+            .keeper()
+            .report(kind, own, |alert| match &alert.subject {
+                name if name.starts_with(HEARTBEAT) => speaks_for(node, &alert.reporter) && self.heartbeat.is_well,
+                name if failing.contains_key(name) || without_sender.contains_key(name) => false,
+                name => has_record(keys::HEALTH, name) || has_record(keys::ON_CALL, name),
+            });
     }
 }
 
 /// Ends an alert about an endpoint, whichever node has raised it.
 pub(crate) fn end(node: &Node, kind: Kind, name: &EndpointName, why: &str) {
-    node.keeper().end(problem(kind, name.as_str(), why));
+    node.internals().keeper().end(problem(kind, name.as_str(), why));
 }
 
 fn is_on_call(shared: &Shared, name: &str) -> bool {
@@ -178,8 +182,17 @@ fn own_part(Inner { node, shared, .. }: &Inner, kind: Kind, recorded: &Recorded)
 /// Whether this node is `other`, or stands in because `other` has left for good. A member that is only absent may still have
 /// the endpoint in its configuration.
 fn speaks_for(node: &Node, other: &NodeId) -> bool {
-    let has_left = || node.mesh().is_none_or(|mesh| !mesh.others().contains(other));
-    let is_first = || node.living().into_iter().all(|(living, _)| living >= *node.id());
+    let has_left = || {
+        node.internals()
+            .mesh()
+            .is_none_or(|mesh| !mesh.others().contains(other))
+    };
+    let is_first = || {
+        node.internals()
+            .living()
+            .into_iter()
+            .all(|(living, _)| living >= *node.id())
+    };
     other == node.id() || (has_left() && is_first())
 }
 

@@ -70,7 +70,7 @@ impl ReceivedAlerts {
         let (mut before, mut grown_at) = (BTreeSet::new(), Duration::ZERO);
         loop {
             ticks.tick().await;
-            let living: BTreeSet<NodeId> = node.living().into_iter().map(|(node, _)| node).collect();
+            let living: BTreeSet<NodeId> = node.internals().living().into_iter().map(|(node, _)| node).collect();
             let (now, uptime) = (time(node), node.uptime());
             if !living.is_subset(&before) {
                 grown_at = uptime;
@@ -78,7 +78,7 @@ impl ReceivedAlerts {
             let duty = Duty {
                 own: node.id().clone(),
                 living,
-                missing: node.mesh().map_or(0, |mesh| mesh.absent_members().len()),
+                missing: node.internals().mesh().map_or(0, |mesh| mesh.absent_members().len()),
                 started_at: now.before(uptime),
                 grown_at: now.before(uptime.saturating_sub(grown_at)),
                 now,
@@ -94,7 +94,7 @@ impl ReceivedAlerts {
 
     /// Returns the payloads by which this node ends alerts now.
     fn ends(&self, node: &Node, shared: &Shared, duty: &Duty) -> Vec<Value> {
-        // Nodes up to 0.4.0 share no reports. Then the node that has published the alert counts as its receiver.
+        // An alert that 0.4.0 has stored has no shared report. Then the node that has published it counts as its receiver.
         let raised = ongoing(node.alerts().with_prefix(KEY_PREFIX));
         let mut raised = BTreeMap::from_iter(raised.map(|alert| (alert.key, duty.is_own(&alert.node, None))));
         let (mut firing, mut over) = (self.firing.lock(), Vec::new());
@@ -124,7 +124,7 @@ fn publish(node: &Node, payload: Value) -> Result<(), PublishTypedError> {
 
 /// The time of this node, unless it is far ahead of most nodes: it would then take each alert that fires for ended.
 fn time(node: &Node) -> Timestamp {
-    let (own, of_most) = (node.timestamp(), node.alerts().mesh_time());
+    let (own, of_most) = (node.internals().timestamp(), node.alerts().mesh_time());
     if crate::on_call::differ(own, of_most) {
         own.min(of_most)
     } else {

@@ -45,7 +45,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     let mut problems = Problems::default();
     let mut known_since = BTreeMap::new();
     let mut changes = inner.shared.changes();
-    let mut checks = inner.node.interval(CHECK_EVERY);
+    let mut checks = inner.node.internals().interval(CHECK_EVERY);
     while !stop.is_cancelled() {
         let assigned = assigned(&inner, &mut standby, &problems, &mut known_since);
         problems.report(&inner);
@@ -99,7 +99,8 @@ fn assigned(
     let (known, now) = (inner.assignments(), inner.node.uptime());
     let since = |name: &EndpointName| (name.clone(), known_since.get(name).copied().unwrap_or(now));
     *known_since = known.keys().map(since).collect();
-    let is_new = |name: &EndpointName| now < known_since[name] + SETTLE_TIME && inner.node.living().len() > 1;
+    let is_new =
+        |name: &EndpointName| now < known_since[name] + SETTLE_TIME && inner.node.internals().living().len() > 1;
     let mut served = inner.served();
     standby.check(inner, &known, &mut served);
     served.heartbeat.clone_from(&problems.heartbeat.own);

@@ -182,6 +182,7 @@ impl Sending {
         };
         let age = self
             .node
+            .internals()
             .timestamp()
             .as_millis()
             .saturating_sub(subject.since.as_millis());
@@ -199,7 +200,7 @@ impl Sending {
             _ if !self.shared.has_endpoint(&self.name) => {}
             Next::Done if is_partial => {
                 tracing::warn!(endpoint = %self.name, reason, "the mail server has refused some recipients");
-                let failure = Failure::new(self.node.timestamp(), &reason, subject.id, subject.tries);
+                let failure = Failure::new(self.node.internals().timestamp(), &reason, subject.id, subject.tries);
                 self.state.lock().health.on_failure(failure);
                 self.on_success();
             }
@@ -226,7 +227,7 @@ impl Sending {
     /// How long the endpoint has failed without a success, at any node.
     pub(crate) fn failing_for(&self) -> Duration {
         let since = self.state.lock().health.failing_since;
-        since.map_or(Duration::ZERO, |since| self.node.timestamp().since(since))
+        since.map_or(Duration::ZERO, |since| self.node.internals().timestamp().since(since))
     }
 
     /// Whether any node has recorded that the endpoint has failed for long, which may have been behind a cut.
@@ -276,7 +277,7 @@ impl Sending {
         let (is_over, health) = {
             let mut state = self.state.lock();
             let was_failing = state.health.failing_since.is_some();
-            let is_over = state.health.on_success(self.node.timestamp());
+            let is_over = state.health.on_success(self.node.internals().timestamp());
             state.failing_here_since = None;
             (is_over, state.due(was_failing || is_reported, SUCCESS_EVERY))
         };
@@ -290,7 +291,7 @@ impl Sending {
     }
 
     pub(crate) fn on_failure(&self, outcome: Outcome, reason: &str, subject: Subject<'_>) {
-        let now = self.node.timestamp();
+        let now = self.node.internals().timestamp();
         let (is_over, is_long, health) = {
             let mut state = self.state.lock();
             // A page is tried every few seconds, so a failure long ago was about an alert that has ended since.
@@ -342,7 +343,7 @@ impl Sending {
         };
         let change = change_of_switch(&self.name, self.shared.get(&key), &switch);
         self.shared.set(&key, &switch);
-        self.node.audit(self.node.id().as_str(), change);
+        self.node.internals().audit(self.node.id().as_str(), change);
     }
 }
 

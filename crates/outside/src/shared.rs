@@ -84,7 +84,7 @@ impl Shared {
     /// Reads the earlier state from the data directory.
     pub(crate) fn open(node: &Node) -> Self {
         let folder = StateFolder::endpoints(node.data_dir());
-        let state = StoredRegister::new(State::default(), node.disk().clone(), folder.clone());
+        let state = StoredRegister::new(State::default(), node.internals().disk().clone(), folder.clone());
         if let Err(err) = create_private_folder(node, &folder).and_then(|()| state.load()) {
             tracing::warn!(%err, "endpoints cannot be kept on disk: this node knows them only while it runs");
         }
@@ -143,14 +143,14 @@ impl Shared {
 
     /// Sets or removes several values on all nodes, by one message.
     pub(crate) fn change(&self, values: impl IntoIterator<Item = (String, Option<Value>)>) {
-        let (own, now) = (self.node.id(), self.node.timestamp());
+        let (own, now) = (self.node.id(), self.node.internals().timestamp());
         let set = |(key, value): (String, _)| self.state.write().register.set(&key, value, own, now);
         let records: Vec<Record> = values.into_iter().filter_map(set).collect();
         if records.is_empty() {
             return;
         }
         self.state.notify();
-        if let Some(mesh) = self.node.mesh() {
+        if let Some(mesh) = self.node.internals().mesh() {
             mesh.publish_changed(self, State::LIST, records);
         }
     }
@@ -175,7 +175,7 @@ impl Shared {
             let mut state = self.state.write();
             !std::mem::replace(&mut state.has_withdrawn, true) && state.is_used
         };
-        if let Some(mesh) = self.node.mesh().filter(|_| is_news) {
+        if let Some(mesh) = self.node.internals().mesh().filter(|_| is_news) {
             let mut parts = mesh.parts();
             parts.set(SERVES, json!(Served::default()));
             mesh.publish_parts(self, &parts.finish(None, 0));
@@ -185,7 +185,12 @@ impl Shared {
 
     /// The nodes that can send to each endpoint, this node included.
     pub(crate) fn servers(&self) -> BTreeMap<EndpointName, Vec<NodeId>> {
-        let living = self.node.mesh().map(|mesh| mesh.living()).unwrap_or_default();
+        let living = self
+            .node
+            .internals()
+            .mesh()
+            .map(|mesh| mesh.living())
+            .unwrap_or_default();
         let state = self.state.read();
         let others = state.others.iter();
         let others = others.filter(|(node, (epoch, _))| living.contains(&((*node).clone(), *epoch)));
@@ -201,7 +206,12 @@ impl Shared {
 
     /// The other living nodes that can send to an on-call service, with what they say about their heartbeats.
     pub(crate) fn heartbeats(&self) -> Vec<(NodeId, Option<Beat>)> {
-        let living = self.node.mesh().map(|mesh| mesh.living()).unwrap_or_default();
+        let living = self
+            .node
+            .internals()
+            .mesh()
+            .map(|mesh| mesh.living())
+            .unwrap_or_default();
         let state = self.state.read();
         let is_on_call = |name: &EndpointName| state.register.get::<Value>(&keys::on_call(name)).is_some();
         let others = state.others.iter().filter(|(node, (epoch, served))| {
@@ -238,7 +248,7 @@ impl Shared {
         for (_, served) in self.state.read().others.values() {
             unreached.extend(served.unreached_zones.iter().cloned());
         }
-        unreached.retain(|zone| self.node.mesh().is_some_and(|mesh| mesh.is_zone_up(zone)));
+        unreached.retain(|zone| self.node.internals().mesh().is_some_and(|mesh| mesh.is_zone_up(zone)));
         unreached.iter().any(|zone| {
             let reaches = |node: &NodeId| self.announces(node, |served| !served.unreached_zones.contains(zone));
             let able = Vec::from_iter(servers.iter().filter(|node| reaches(node)).cloned());
@@ -286,7 +296,7 @@ impl Shared {
 
     /// Exchanges the records of this node with the others. Returns only if there is no mesh.
     pub(crate) async fn agree(&self) {
-        if let Some(mesh) = self.node.mesh() {
+        if let Some(mesh) = self.node.internals().mesh() {
             mesh.share(self).await;
         }
     }
@@ -340,14 +350,14 @@ impl SharedRecords for Shared {
     }
 
     fn seal(&self, mut draft: Draft) -> Option<Draft> {
-        let ring = self.node.watch_key_ring()?;
+        let ring = self.node.internals().watch_key_ring()?;
         let sealed = seal::seal(&ring.borrow(), std::mem::take(&mut draft.payload))?;
         Some(draft.payload(ContentType::Bytes, sealed))
     }
 
     fn open(&self, payload: &[u8]) -> Option<Part> {
         self.state.write().is_used = true;
-        let ring = self.node.watch_key_ring()?;
+        let ring = self.node.internals().watch_key_ring()?;
         let json = seal::open(&ring.borrow(), payload)?;
         serde_json::from_slice(&json).ok()
     }
@@ -382,7 +392,7 @@ fn create_private_folder(node: &Node, folder: &StateFolder) -> io::Result<()> {
     use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 
     // A disk in memory has no other users.
-    if node.disk().may_block() {
+    if node.internals().disk().may_block() {
         std::fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)

@@ -71,7 +71,7 @@ pub(crate) async fn run(inner: &Inner, name: &EndpointName, Assignment { endpoin
 }
 
 fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec<(HeaderMap, Bytes)>, PostError> {
-    let now = node.timestamp();
+    let now = node.internals().timestamp();
     let id = format!("test_{name}_{}", now.as_millis());
     if endpoint.kind.is_on_call() {
         let incident = Incident {

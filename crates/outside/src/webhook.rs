@@ -53,7 +53,7 @@ pub(crate) fn set_groups(
             node.set_group(&group, settings)?;
             continue;
         };
-        node.configure_group(&group, settings.clone(), changed_at)?;
+        node.internals().configure_group(&group, settings.clone(), changed_at)?;
         if node.group(&group).is_some_and(|used| used != settings) {
             tracing::info!(
                 endpoint = %name,
@@ -145,7 +145,7 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
             &webhook_id(&id),
             content_type,
             &body,
-            sending.node.timestamp(),
+            sending.node.internals().timestamp(),
         )?;
         headers.extend(user_header(&job));
         Ok((headers, body))
@@ -187,7 +187,7 @@ fn body(endpoint: &Endpoint, job: &Job, id: &MessageId) -> (HeaderValue, Bytes) 
             (CLOUD_EVENT, serde_json::to_vec(&event).unwrap_or_default().into())
         }
         Body::Payload => {
-            let content_type = HeaderValue::from_str(envelope.head().content_type().name());
+            let content_type = HeaderValue::from_bytes(envelope.head().content_type().name().as_bytes());
             let content_type = content_type.unwrap_or(HeaderValue::from_static("application/octet-stream"));
             (content_type, Bytes::copy_from_slice(envelope.payload()))
         }
@@ -204,7 +204,7 @@ pub(crate) fn headers(
 ) -> Result<HeaderMap, SecretError> {
     let time_s = now.as_millis().div_euclid(1000);
     let signature = sign(&endpoint.secrets, id, time_s, body)?;
-    let text = |text: &str| HeaderValue::from_str(text).map_err(|_| SecretError::Characters);
+    let text = |text: &str| HeaderValue::from_bytes(text.as_bytes()).map_err(|_| SecretError::Characters);
     Ok(HeaderMap::from_iter([
         (CONTENT_TYPE, content_type),
         (HeaderName::from_static(ID), text(id)?),

@@ -2,7 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use bellwether::{Timestamp, WallClock};
+use bellwether::Timestamp;
+use bellwether::host::WallClock;
 use tokio::time::Instant;
 
 /// Maximum number of hosts.

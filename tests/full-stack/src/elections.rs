@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::Node;
+use bellwether::status::MemberState;
 use bellwether::streams::{ReadStream, StreamInfo};
-use bellwether::{MemberState, Node};
 use tokio::time::{sleep, timeout};
 
 use crate::driver::run_fault;

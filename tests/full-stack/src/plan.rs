@@ -7,7 +7,8 @@ mod workloads;
 
 use std::time::Duration;
 
-use bellwether::{Instance, InstanceSettings, NodeId};
+use bellwether::config::InstanceSettings;
+use bellwether::{Instance, NodeId};
 
 pub use self::workloads::{WorkloadKind, WorkloadPlan};
 use crate::elections::Round;

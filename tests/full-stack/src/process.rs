@@ -3,7 +3,8 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use bellwether::{Instance, Node, Stopped};
+use bellwether::status::Stopped;
+use bellwether::{Instance, Node};
 use bellwether_history::{Kind, NodeEpoch};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

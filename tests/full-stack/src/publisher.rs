@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bellwether::{Confirm, Draft, Instance, MessageId, Node, PublishConfirmedError, PublishError, Topic};
+use bellwether::publishing::PublishConfirmedError;
+use bellwether::{Confirm, Draft, Instance, MessageId, Node, PublishError, Topic};
 use bellwether_history::{Kind, NodeEpoch};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -131,7 +132,7 @@ impl Publisher {
 
     /// Records the nodes that would have to confirm a message. Asking them would change the traffic of every seed.
     fn record_receivers(&self, instance: Instance, topic: &str) {
-        if let Some(mesh) = (self.node.mesh()).filter(|mesh| mesh.has_joined() && mesh.zone().is_none()) {
+        if let Some(mesh) = (self.node.internals().mesh()).filter(|mesh| mesh.has_joined() && mesh.zone().is_none()) {
             let peers = mesh.possible_receivers(instance, topic).into_iter();
             let (topic, peers) = (topic.into(), peers.map(|peer| peer.node.as_str().into()).collect());
             self.record

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bellwether::{
-    Delivery, Instance, MemberState, Node, NodeId, Pattern, ReplayFrom, Source, SubscribeError, Subscription,
-};
+use bellwether::messages::Source;
+use bellwether::status::MemberState;
+use bellwether::{Delivery, Instance, Node, NodeId, Pattern, ReplayFrom, SubscribeError, Subscription};
 use bellwether_history::{Feed, Kind, NodeEpoch};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -111,7 +111,7 @@ impl Subscriber {
         subscription: &Subscription,
         not_yet: Vec<NodeId>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let live = self.node.became_live(subscription);
+        let live = self.node.internals().became_live(subscription);
         async move {
             if !live.await.is_complete() {
                 return;

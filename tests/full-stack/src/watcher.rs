@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bellwether::{Member, MemberState, Node};
+use bellwether::status::MemberState;
+use bellwether::{Member, Node};
 use bellwether_history::{Kind, NodeEpoch};
 use bellwether_lock::Mutex;
 

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::config::Storage;
-use bellwether::{Host, Node, NodeBuilder, Secrets};
+use bellwether::config::{Secrets, Storage};
+use bellwether::host::Host;
+use bellwether::{Node, NodeBuilder};
 use bellwether_history::{Kind, NodeEpoch};
 use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_store::{Disk, layout};

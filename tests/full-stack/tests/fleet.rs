@@ -27,9 +27,10 @@ mod zones;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bellwether::status::MemberState;
 use bellwether::streams::{Append, Expect, StreamName, StreamSettings};
 use bellwether::work::{GroupBegin, GroupName, GroupSettings};
-use bellwether::{Delivery, Draft, Instance, MemberState, Node, Pattern, Topic};
+use bellwether::{Delivery, Draft, Instance, Node, Pattern, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::Hosts;
 use bellwether_full_stack::rng::Rng;
@@ -388,7 +389,8 @@ async fn shops_that_never_reach_each_other_are_no_incident_but_a_lost_shop_is() 
     let snapshots = [Pattern::new("$bw:snapshot:n1").unwrap()];
     let mut snapshots = fleet
         .node(1)
-        .subscribe_at_once(Instance::Diagnostics, snapshots)
+        .internals()
+        .subscribe_at_once(Instance::Diagnostics, snapshots, None)
         .unwrap();
     let snapshot = next_text(&mut snapshots, fleet.node(2)).await;
     assert!(

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::config::Storage;
+use bellwether::host::Host;
 use bellwether::processes::{ProcessSettings, Step};
 use bellwether::streams::{Append, Expect, ReadStream, StreamName, StreamSettings};
 use bellwether::subscriptions::FeedPosition;
 use bellwether::work::{GroupBegin, GroupName, GroupSettings, Worker};
-use bellwether::{Delivery, Draft, Envelope, Host, Instance, Node, NodeId, Pattern, ReplayFrom, Subscription, Topic};
+use bellwether::{Delivery, Draft, Envelope, Instance, Node, NodeId, Pattern, ReplayFrom, Subscription, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use bellwether_store::recorded_disk::RecordedDisk;
@@ -148,7 +149,7 @@ impl Hosted {
 
     /// Sets a host that has crashed back to the start of its first epoch. It publishes some messages before it has a link, finds out
     /// what has happened, and is stopped.
-    async fn revert(&mut self, host: usize, epoch: bellwether::Epoch, messages: usize) {
+    async fn revert(&mut self, host: usize, epoch: bellwether::messages::Epoch, messages: usize) {
         self.wipe(host);
         let since_start = clock::of(host)().as_millis() - epoch.0 as i64;
         clock::set(host, -since_start);
@@ -358,7 +359,9 @@ async fn later_messages_wait_for_earlier_ones_while_their_node_cannot_be_asked()
     hosts.net.put_behind_nat(Hosts::of([SHOP]));
     hosts.net.lift(cut);
     let (mut live, _) = hosts.node(HUB).subscribe(AUDIT, patterns()).await.unwrap();
-    timeout(WITHIN, hosts.node(HUB).became_live(&live)).await.ok();
+    timeout(WITHIN, hosts.node(HUB).internals().became_live(&live))
+        .await
+        .ok();
     hosts.node(SHOP).publish(AUDIT, &sale(2)).unwrap();
     assert_eq!(next_number(&mut live).await, 2);
     hosts.node(HUB).publish(AUDIT, &sale(0)).unwrap();

@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Context;
 use std::time::Duration;
 
-use bellwether::host::SocketFactory;
-use bellwether::{
-    Confirm, Delivery, Draft, Host, Instance, Member, MemberState, Node, NodeId, Pattern, Subscription, Topic,
-};
+use bellwether::host::{Host, SocketFactory};
+use bellwether::status::MemberState;
+use bellwether::{Confirm, Delivery, Draft, Instance, Member, Node, NodeId, Pattern, Subscription, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use bellwether_store::recorded_disk::RecordedDisk;
@@ -158,9 +157,12 @@ async fn nodes_more_than_a_second_apart_are_linked_and_stay_so() {
     assert_eq!(next_text(&mut subscription).await, "far");
     // The lane of `events` is dialed only now.
     let events = nodes[2]
-        .subscribe_at_once(Instance::Events, [Pattern::new("*").unwrap()])
+        .internals()
+        .subscribe_at_once(Instance::Events, [Pattern::new("*").unwrap()], None)
         .unwrap();
-    let report = timeout(LINKED_WITHIN, nodes[2].became_live(&events)).await.unwrap();
+    let report = timeout(LINKED_WITHIN, nodes[2].internals().became_live(&events))
+        .await
+        .unwrap();
     assert!(report.is_complete(), "{report:?}");
 
     let until = Instant::now() + STAYS_FOR;

@@ -192,7 +192,6 @@ impl World {
         let out = session.feeds[instance.index()].get_or_insert_with(|| {
             let mut feed = OutgoingFeed::new(instance, next, head);
             feed.set_queue_membership(broker.queue_seat(instance, peer));
-            feed.report_dropped();
             feed.replace_patterns(Vec::new(), head);
             if is_leaving {
                 feed.end();

@@ -207,7 +207,7 @@ fn listing_of(zone: &Zone) -> Traffic {
         state: ListedState::Alive,
         address: "10.100.100.100:7400".to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        features: Some(Features::all()),
+        features: Some(Features::announced(|_| false)),
         keys: Some(vec![[0; 8]]),
     };
     let listing = Listing {

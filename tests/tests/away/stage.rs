@@ -8,8 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::config::Storage;
-use bellwether::{Host, Instance, MemberState, Node, NodeId, Secrets, Timestamp};
+use bellwether::config::{Secrets, Storage};
+use bellwether::host::Host;
+use bellwether::status::MemberState;
+use bellwether::{Instance, Node, NodeId, Timestamp};
 use bellwether_access::Access;
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet};
@@ -134,7 +136,14 @@ impl Stage {
     /// Takes `c` away, unless it is away as it should be.
     pub(crate) async fn keep_away(&mut self) {
         let a = &self.server("a").node;
-        let is_linked = |name: &str| a.mesh().unwrap().links().iter().any(|link| link.peer.as_str() == name);
+        let is_linked = |name: &str| {
+            a.internals()
+                .mesh()
+                .unwrap()
+                .links()
+                .iter()
+                .any(|link| link.peer.as_str() == name)
+        };
         // Without a link to `b`, the table has come to the stops.
         let has_timed_out = self.absence == Absence::JustDown && !is_linked("c") && is_linked("b");
         if std::mem::replace(&mut self.has_gone, true) && !has_timed_out {

@@ -50,7 +50,7 @@ fn routes() -> Vec<(String, bool)> {
 async fn server() -> Server {
     raise_file_limit();
     let server = Server::start().await;
-    server.node.client_memory().set_limit(BUDGET);
+    server.node.internals().client_memory().set_limit(BUDGET);
     server
 }
 
@@ -294,7 +294,7 @@ async fn answers_that_nobody_reads_stay_within_the_budget() {
         drop(crowd);
         patiently("there is room again", async || {
             let answer = server.call(&owner(), "GET /v1/streams/s").await;
-            answer.status.is_success() && server.node.client_memory().output.is_ample()
+            answer.status.is_success() && server.node.internals().client_memory().output.is_ample()
         })
         .await;
     }
@@ -383,7 +383,7 @@ async fn a_large_payload_is_held_once_for_all_who_stall() {
         })
         .await;
         assert!(peak <= BUDGET, "{protocol}: {} MiB", peak / MIB);
-        assert_eq!(server.node.client_memory().closed.value(), 0, "{protocol}");
+        assert_eq!(server.node.internals().client_memory().closed.value(), 0, "{protocol}");
         Doors::of(&server).assert_little_unsent(protocol);
     }
 }
@@ -439,7 +439,7 @@ async fn readers_get_all_of_a_burst_that_sleepers_lose() {
         published.await.unwrap();
     }
     readers.join_all().await;
-    let memory = server.node.client_memory();
+    let memory = server.node.internals().client_memory();
     assert!(memory.lost.value() + memory.closed.value() > 0);
 }
 
@@ -458,7 +458,7 @@ async fn messages_that_are_never_finished_stay_within_the_budget() {
                     client
                 });
             }
-            let memory = server.node.client_memory();
+            let memory = server.node.internals().client_memory();
             patiently("some have to make room", async || memory.closed.value() > 0).await;
             settled().await;
         })
@@ -481,7 +481,8 @@ async fn stall_at_jetstream(clients: usize, subject: &str, body: &str) {
         for user in 0..clients {
             crowd.push(Doors::of(&server).ask_jetstream(user, &requests).await);
         }
-        let is_served = || server.node.client_memory().closed.value() > 0 || server.node.groups().len() == clients;
+        let is_served =
+            || server.node.internals().client_memory().closed.value() > 0 || server.node.groups().len() == clients;
         patiently("some have to make room, or all have a group", async || is_served()).await;
         settled().await;
         crowd
@@ -515,7 +516,7 @@ async fn replays_of_another_node_that_stall_stay_within_the_budget() {
     let [node, source] = lab.two_embedded().await;
     let endpoints = nowhere::endpoints(&node);
     let server = Server::serve(lab, node, endpoints);
-    server.node.client_memory().set_limit(BUDGET);
+    server.node.internals().client_memory().set_limit(BUDGET);
     let draft = Draft::new(Topic::new("large").unwrap(), "e").text("x".repeat(LARGE_BYTES / 10));
     (0..200).for_each(|_| drop(source.publish(Instance::Events, &draft).unwrap()));
     let request = "GET /v1/subscribe?pattern=events/large&from=earliest";
@@ -525,7 +526,7 @@ async fn replays_of_another_node_that_stall_stay_within_the_budget() {
         for _ in 0..CLIENTS {
             crowd.push(Doors::of(&server).request(request, "\r\n").await);
         }
-        let memory = server.node.client_memory();
+        let memory = server.node.internals().client_memory();
         patiently("some have to make room", async || memory.closed.value() > 0).await;
         settled().await;
         crowd
@@ -542,7 +543,7 @@ async fn the_last_messages_of_two_nodes_come_in_order_without_memory_for_them() 
     let lab = Lab::default();
     let nodes = lab.two_embedded().await;
     let server = Server::serve(lab, nodes[0].clone(), nowhere::endpoints(&nodes[0]));
-    server.node.client_memory().set_limit(4 * MIB);
+    server.node.internals().client_memory().set_limit(4 * MIB);
     let text = |number: usize| format!("{number:0>60000}");
     for number in 0..MESSAGES {
         let draft = Draft::new(Topic::new("large").unwrap(), "e").text(text(number));
@@ -554,7 +555,7 @@ async fn the_last_messages_of_two_nodes_come_in_order_without_memory_for_them() 
     let mut reader = reader.subscribe_from(&["events/large"], "last:250").await;
     for number in MESSAGES - 250..MESSAGES {
         assert!(reader.message().await.text() == text(number), "{number}");
-        assert!(server.node.client_memory().output.used() < MIB, "{number}");
+        assert!(server.node.internals().client_memory().output.used() < MIB, "{number}");
     }
 }
 
@@ -563,12 +564,12 @@ async fn a_replay_of_the_last_messages_loses_none_that_come_while_it_waits_for_m
     let lab = Lab::default();
     let nodes = lab.two_embedded().await;
     let server = Server::serve(lab, nodes[0].clone(), nowhere::endpoints(&nodes[0]));
-    server.node.client_memory().set_limit(BUDGET);
+    server.node.internals().client_memory().set_limit(BUDGET);
     for (topic, source) in ["own", "of_peer"].into_iter().zip(&nodes) {
         let draft = |number: usize| Draft::new(Topic::new(topic).unwrap(), "e").text(number.to_string());
         let publish = |number| drop(source.publish(Instance::Events, &draft(number)).unwrap());
         (0..5).for_each(publish);
-        let held = [(); 2].map(|()| server.node.client_memory().output.count(BUDGET));
+        let held = [(); 2].map(|()| server.node.internals().client_memory().output.count(BUDGET));
         let reader = Client::connect(server.http).await.with_token(&owner());
         let mut reader = reader.subscribe_from(&[&format!("events/{topic}")], "last:3").await;
         (5..40).for_each(publish);
@@ -606,7 +607,7 @@ async fn without_room_only_large_answers_that_are_built_from_stored_data_are_ref
     let server = server().await;
     let large = format!("PUT /v1/kv/b/keys/k {}", "x".repeat(LARGE_BYTES));
     server.prepare(["PUT /v1/kv/b", &large]).await;
-    let _held = [(); 2].map(|()| server.node.client_memory().output.count(BUDGET));
+    let _held = [(); 2].map(|()| server.node.internals().client_memory().output.count(BUDGET));
     for (request, status) in [
         ("GET /v1/alerts", 200),
         ("POST /v1/publish/events/a x", 200),

@@ -1,6 +1,7 @@
 //! Metrics with ever new labels stay within the memory that the manual states.
 
-use bellwether::{Instance, Node, ThresholdKind, ThresholdRule};
+use bellwether::metrics::{ThresholdKind, ThresholdRule};
+use bellwether::{Instance, Node};
 use bellwether_tests::Lab;
 use bellwether_tests::embedded::json_draft;
 
@@ -27,7 +28,8 @@ async fn a_million_different_labels_take_the_stated_memory() {
             )
             .unwrap();
         }
-        node.metric_table()
+        node.internals()
+            .metric_table()
             .series()
             .iter()
             .filter(|it| it.id.name == "took")

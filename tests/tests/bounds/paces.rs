@@ -81,7 +81,7 @@ async fn server_and_peer() -> (Server, Node) {
 }
 
 fn serve(lab: Lab, node: Node) -> Server {
-    node.client_memory().set_limit(BUDGET);
+    node.internals().client_memory().set_limit(BUDGET);
     let endpoints = nowhere::endpoints(&node);
     Server::serve(lab, node, endpoints)
 }
@@ -92,7 +92,7 @@ async fn client(server: &Server) -> Client {
 
 /// Takes the whole pool, as a crowd of slow readers does.
 fn fill(server: &Server) -> [Reservation; 2] {
-    [(); 2].map(|()| server.node.client_memory().output.count(BUDGET))
+    [(); 2].map(|()| server.node.internals().client_memory().output.count(BUDGET))
 }
 
 /// Opens a session that has joined the topic `news`, and returns the path at which it polls.
@@ -116,7 +116,7 @@ async fn steady_readers_that_need_more_than_the_budget_each_get_their_message_or
     const READERS: usize = 40;
     let round = async |way| {
         let ((server, peer), mut crowd) = (server_and_peer().await, SteadyCrowd::new());
-        let (doors, memory) = (Doors::wide(&server), server.node.client_memory());
+        let (doors, memory) = (Doors::wide(&server), server.node.internals().client_memory());
         with_stream(&server).await;
         for user in 0..READERS {
             let topic = format!("user:{user}");
@@ -202,7 +202,7 @@ async fn small_reads_pass_a_full_pool_and_large_ones_follow_once_it_has_room() {
         ];
         server.prepare(stored).await;
     }
-    let (held, pool) = (fill(&server), &server.node.client_memory().output);
+    let (held, pool) = (fill(&server), &server.node.internals().client_memory().output);
     let meanwhile = async {
         patiently("the large reads wait, and hold nothing", async || {
             pool.has_waiters() && pool.used() == BUDGET / 2
@@ -244,7 +244,12 @@ async fn a_replay_that_has_to_drop_what_it_has_read_delivers_each_message_once_a
     let server = serve(lab, node);
     for from in ["earliest", "last:120"] {
         // Also beyond what a prompt client may overdraw.
-        let overdraw = || (fill(&server), server.node.client_memory().output.count(BUDGET / 8));
+        let overdraw = || {
+            (
+                fill(&server),
+                server.node.internals().client_memory().output.count(BUDGET / 8),
+            )
+        };
         let mut held = Some(overdraw());
         let mut replay = client(&server).await.subscribe_from(&["audit/t"], from).await;
         let reading = async {
@@ -256,7 +261,10 @@ async fn a_replay_that_has_to_drop_what_it_has_read_delivers_each_message_once_a
         // There is room for one large message at a time.
         let making_room = async {
             loop {
-                patiently("it waits", async || server.node.client_memory().output.has_waiters()).await;
+                patiently("it waits", async || {
+                    server.node.internals().client_memory().output.has_waiters()
+                })
+                .await;
                 drop(held.take());
                 held = Some(overdraw());
             }
@@ -293,7 +301,10 @@ async fn a_resume_reads_again_what_a_stop_has_kept() {
     let server = serve(lab, node);
     let held = fill(&server);
     let mut resumed = client(&server).await.resume(&["events/s:1"], &token).await;
-    patiently("it waits", async || server.node.client_memory().output.has_waiters()).await;
+    patiently("it waits", async || {
+        server.node.internals().client_memory().output.has_waiters()
+    })
+    .await;
     drop(held);
     for text in texts {
         assert!(resumed.message().await.text() == text);
@@ -322,7 +333,7 @@ async fn open_rooms(server: &Server, name: &str, rooms: usize) -> (Http, usize) 
 async fn replays_without_credit_hold_up_no_other_replay_and_a_user_who_has_too_many_loses_only_its_own() {
     const MESSAGES: usize = 50;
     let (server, peer) = server_and_peer().await;
-    server.node.client_memory().set_limit(6 * BUDGET);
+    server.node.internals().client_memory().set_limit(6 * BUDGET);
     for _ in 0..MESSAGES {
         peer.publish(Instance::Events, &draft("room", &"x".repeat(1_000)))
             .unwrap();
@@ -330,7 +341,7 @@ async fn replays_without_credit_hold_up_no_other_replay_and_a_user_who_has_too_m
     let (mut ann, ended) = open_rooms(&server, "ann", 30).await;
     assert_eq!(ended, 0);
     let (_eve, ended) = open_rooms(&server, "eve", 250).await;
-    assert!(ended > 0 && server.node.client_memory().output.is_ample());
+    assert!(ended > 0 && server.node.internals().client_memory().output.is_ample());
     ann.send_frame(r#"{"op":"credit","id":"29","n":100}"#).await;
     for _ in 1..MESSAGES {
         let frame = ann.frame().await;
@@ -367,7 +378,7 @@ async fn pages_that_poll_and_followers_share_a_large_message_also_at_another_nod
         soon("its message", client.0.read_exact(&mut [0; 3_000])).await.unwrap();
     }
     for at in [&server, &other] {
-        let memory = at.node.client_memory();
+        let memory = at.node.internals().client_memory();
         assert!(
             memory.closed.value() == 0 && memory.output.used() < BUDGET,
             "{memory:?}"
@@ -393,7 +404,7 @@ async fn clients_that_pause_lose_nothing_while_there_is_memory() {
 async fn a_nats_client_that_loses_messages_in_its_buffer_is_told_and_counted_and_stays() {
     let server = Server::start().await;
     let (memory, mut client) = (
-        server.node.client_memory(),
+        server.node.internals().client_memory(),
         Doors::wide(&server).subscribers("NATS", 0..1).await.remove(0),
     );
     // Much more than its buffer holds, and less than the budget. The node does not run in between.

@@ -72,7 +72,7 @@ async fn server(storage: Storage, stream: Option<&str>) -> Server {
         .builder("a")
         .instance(Instance::Events, |events| events.storage = storage);
     let node = builder.start().await.unwrap();
-    node.client_memory().set_limit(BUDGET);
+    node.internals().client_memory().set_limit(BUDGET);
     let endpoints = nowhere::endpoints(&node);
     let server = Server::serve(lab, node, endpoints);
     server.prepare(stream).await;
@@ -157,7 +157,7 @@ async fn groups_in_memory_wait_but_leave_room_for_others_and_go_on_when_there_is
     })
     .await;
     assert!(peak <= BOUND, "{} MiB", peak / MIB);
-    assert!(!server.node.client_memory().jobs.is_full());
+    assert!(!server.node.internals().client_memory().jobs.is_full());
 
     // The worker of another group gets as many jobs at once as it can hold.
     let mut sound = Worker::of(&server, "sound", OF_INSTANCE).await;
@@ -165,6 +165,6 @@ async fn groups_in_memory_wait_but_leave_room_for_others_and_go_on_when_there_is
         sound.next().await;
     }
 
-    server.node.client_memory().set_limit(10 * BUDGET);
+    server.node.internals().client_memory().set_limit(10 * BUDGET);
     failing.join_all().await;
 }

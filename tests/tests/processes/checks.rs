@@ -147,6 +147,7 @@ async fn an_http_check_reads_the_body_looks_behind_redirects_and_keeps_its_secre
         "{at}/200', {secret}                               | healthy   | answers 200
         {at}/to?/200', {secret}, {follow}                  | healthy   | after a redirect
         {at}/to?//{other}/200', {secret}, {follow}         | unhealthy | lacks the text
+        {at}/200', headers = ['X-Name: Müller']            | healthy   | answers 200
         {at}/200', headers_file = '/no/such'               | unhealthy | /no/such
         {at}/half', timeout_ms = 500                       | unhealthy | no result within 500 ms
         {at}/to?/503'                                      | degraded  | 503

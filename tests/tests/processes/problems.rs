@@ -76,6 +76,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         ServiceStopped => scene!(members::the_only_host_of_a_service_stays_away),
         NodeNotReady => scene!(members::the_seed_is_away),
         VersionsDiffer => scene!(members::one_is_not_upgraded),
+        NodeTooOld => scene!(members::one_is_too_old),
         NatsSubjectsDiffer | NodeSilent | CopiesMissing | StreamUnprotected => scene!(settings::do_not_fit),
         ZoneNotSet => scene!(settings::lack_a_zone),
         StreamVotersCrowded => scene!(settings::have_too_few_domains),

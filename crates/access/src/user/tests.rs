@@ -267,7 +267,6 @@ fn a_maker_gives_other_limits_up_to_its_own_as_they_are_now() {
     let key = "messages_per_second";
     assert_eq!(make(rate(61)), Err(UserTokenError::LimitBeyondMaker { key, own: 60 }));
     assert_eq!(make(rate(0)), Err(UserTokenError::LimitTooLow { key, least: 1 }));
-    // Nodes of 0.7.0 refuse a claim that they do not know.
     let usual = serde_json::to_value(make(LimitsOverride::default()).unwrap().1).unwrap();
     assert_eq!(usual.get("limits"), None);
 

@@ -336,7 +336,7 @@ fn a_caller_who_may_not_list_the_keys_gets_a_note_and_no_failure() {
     removed.expect(0, &[&invalid, "but they could not be checked"]);
 }
 
-/// A node without a socket for its key file, as of an earlier release.
+/// A node without a socket for its key file.
 #[test]
 fn a_change_that_cannot_be_seen_at_the_node_is_a_failure() {
     let key_file = TestKeyFile::new(&[OLD]);

@@ -37,7 +37,6 @@ mod exported {
     use std::sync::Arc;
 
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-    use rustls::crypto::ring;
     use rustls::pki_types::PrivateKeyDer;
     use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
@@ -128,6 +127,7 @@ mod exported {
     }
 
     /// Creates a TLS configuration for a server, and writes the certificate of its CA to the file `authority`.
+    #[expect(deprecated, reason = "ring is the only provider")]
     fn certified(authority: &Path) -> ServerConfig {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -136,9 +136,7 @@ mod exported {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &issuer).unwrap();
-        ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
+        ServerConfig::builder()
             .with_no_client_auth()
             .with_single_cert(
                 vec![certificate.der().clone()],

@@ -9,10 +9,10 @@ mod example;
 mod script;
 mod test_mesh;
 
+mod any_thread;
 mod batches;
 mod buckets;
 mod calls;
-mod first_version;
 mod mesh;
 mod publishing;
 mod requests;

@@ -212,7 +212,7 @@ async fn every_message_is_published_once_behind_a_load_balancer() {
     const MESSAGES: usize = 300;
     let mesh = TestMesh::new();
     let any = || mesh.lab.any_port();
-    let on_disk = |events: &mut bellwether::InstanceSettings| events.storage = Storage::Disk;
+    let on_disk = |events: &mut bellwether::config::InstanceSettings| events.storage = Storage::Disk;
     let a = mesh.start_at("a", any(), any(), &[], on_disk).await;
     let b = mesh.start_at("b", any(), any(), &[&a], on_disk).await;
     soon(b.node.joined()).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::Overflow;
+use bellwether::config::Overflow;
 use bellwether_client::{
     Beginning, Client, Continuation, Cursor, Delivery, Instance, Loss, StreamError, SubscribeError, Subscription,
 };

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use bellwether::{InstanceSettings, Node};
+use bellwether::Node;
+use bellwether::config::InstanceSettings;
 use bellwether_access::Access;
 use bellwether_client::{Client, ContentType, Delivery, Draft, Instance, Message, Pattern, Subscription, Topic};
 use bellwether_gateway::{Gateway, ServeError};

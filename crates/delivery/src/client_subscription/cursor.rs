@@ -43,7 +43,7 @@ impl Cursor {
         if let Delivery::Live(live) = delivery {
             for replayed in all.iter().filter(|each| each.instance() == live.instance) {
                 self.position.on_replayed(replayed);
-                self.position.follow(replayed, node.mesh());
+                self.position.follow(replayed, node.internals().mesh());
             }
         } else if may_follow && Instant::now() + HEARTBEAT >= self.timer.deadline() + LOOK_EVERY {
             self.follow(all, node);
@@ -69,8 +69,8 @@ impl Cursor {
     /// Records that a subscription has ended, because its node stops.
     pub(super) fn on_stop(&mut self, ended: &Subscription, node: &Node) {
         // Without a mesh, the client resumes at this node, which knows the ends of its feeds.
-        if node.mesh().is_some() {
-            self.is_unsent |= self.position.follow(ended, node.mesh()) | self.position.on_stop(ended);
+        if node.internals().mesh().is_some() {
+            self.is_unsent |= self.position.follow(ended, node.internals().mesh()) | self.position.on_stop(ended);
         }
     }
 
@@ -88,7 +88,7 @@ impl Cursor {
     pub(super) fn follow(&mut self, all: &[Subscription], node: &Node) {
         self.timer.as_mut().reset(next_heartbeat());
         for each in all {
-            self.is_unsent |= self.position.follow(each, node.mesh());
+            self.is_unsent |= self.position.follow(each, node.internals().mesh());
         }
     }
 }

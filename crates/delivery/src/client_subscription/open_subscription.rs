@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bellwether::subscriptions::{ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
-use bellwether::{Delivery, GapCause, Instance, MemoryPool, Node, Pattern, ReplayFrom, SubscribeError, Subscription};
+use bellwether::subscriptions::{GapCause, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
+use bellwether::{Delivery, Instance, MemoryPool, Node, Pattern, ReplayFrom, SubscribeError, Subscription};
 use bellwether_access::{Caller, Denied, Held, Permit, Session};
 use bellwether_message::Source;
 use futures_core::Stream;
@@ -107,7 +107,8 @@ impl OpenSubscription {
             let (node, user) = (node.clone(), user.clone());
             let search = filter.search.clone().map(|search| (*search, session.caller().clone()));
             waiting.spawn(async move {
-                node.subscribe_without_report(instance, patterns, options, search, user)
+                node.internals()
+                    .subscribe_without_report(instance, patterns, options, search, user)
                     .await
             });
         }
@@ -119,7 +120,7 @@ impl OpenSubscription {
             }
         }
         // Before the report, so that no change in between is missed.
-        let reach = Changes::new(node.watch_reach());
+        let reach = Changes::new(node.internals().watch_reach());
         let subscribed = Subscribed::now(node, filter.scope, &subscriptions, false);
         let this = Self {
             node: node.clone(),
@@ -152,7 +153,7 @@ impl OpenSubscription {
     /// Returns whether the reach has changed.
     fn update_report(&mut self) -> bool {
         // The last report stays when the node stops, and so reaches no other.
-        if self.subscriptions.is_empty() || self.node.mesh().is_some_and(|mesh| mesh.is_leaving()) {
+        if self.subscriptions.is_empty() || self.node.internals().mesh().is_some_and(|mesh| mesh.is_leaving()) {
             return false;
         }
         let next = Subscribed::now(&self.node, self.scope, &self.subscriptions, self.last_report.cut_off);
@@ -174,7 +175,12 @@ impl OpenSubscription {
         for subscription in &self.subscriptions {
             let instance = subscription.instance();
             let from = from.for_instance(instance);
-            position.add_subscription(subscription, &from, (&own, node.mesh()), node.is_on_disk(instance));
+            position.add_subscription(
+                subscription,
+                &from,
+                (&own, node.internals().mesh()),
+                node.is_on_disk(instance),
+            );
         }
     }
 
@@ -248,7 +254,7 @@ impl OpenSubscription {
             self.stall.end();
             return Poll::Pending;
         }
-        let (memory, holds_memory) = (self.node.client_memory(), replays.any(|holds| holds));
+        let (memory, holds_memory) = (self.node.internals().client_memory(), replays.any(|holds| holds));
         let is_needed =
             || memory.output.is_short() || self.memory_of_user.as_ref().is_some_and(|own| own.has_waiters());
         if !self.is_disconnected {
@@ -281,7 +287,10 @@ impl OpenSubscription {
             let Some(subscription) = self.subscriptions.get_mut(self.turn) else {
                 break;
             };
-            let (pool, is_user) = (&self.node.client_memory().output, self.memory_of_user.is_some());
+            let (pool, is_user) = (
+                &self.node.internals().client_memory().output,
+                self.memory_of_user.is_some(),
+            );
             let polled = match Place::poll_next_of(pool, subscription, is_user, context) {
                 Poll::Ready(()) => Pin::new(&mut *subscription).poll_next(context),
                 Poll::Pending => Poll::Pending,
@@ -330,7 +339,7 @@ impl OpenSubscription {
 fn live_on_all(node: &Node, subscriptions: &[Subscription]) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     let each: Vec<_> = subscriptions
         .iter()
-        .map(|subscription| node.became_live(subscription))
+        .map(|subscription| node.internals().became_live(subscription))
         .collect();
     Box::pin(async move {
         for live in each {

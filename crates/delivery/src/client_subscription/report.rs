@@ -13,7 +13,7 @@ const MAX_NAMED: usize = 64;
 impl Subscribed {
     /// The report of `all` subscriptions now. `was_cut_off` is what the previous report has said.
     pub(super) fn now(node: &Node, scope: SubscriptionScope, all: &[Subscription], was_cut_off: bool) -> Self {
-        let known = node.known_nodes(scope);
+        let known = node.internals().known_nodes(scope);
         let reports = all.iter().map(|each| known.report(each.instance(), each.patterns()));
         let unreached: Vec<NodeId> = known.unreached().iter().take(MAX_NAMED).cloned().collect();
         let mut zones = match scope {

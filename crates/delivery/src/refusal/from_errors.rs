@@ -4,13 +4,15 @@ use bellwether::alerts::team::BlockError;
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
 use bellwether::event_types::{CheckError, TypeError};
 use bellwether::later::{CancelError, LaterError};
+use bellwether::messages::DraftError;
 use bellwether::processes::ProcessError;
+use bellwether::publishing::PublishConfirmedError;
 use bellwether::status::{NotStored, StorageProblem};
 use bellwether::streams::{
     AdoptError, AppendError, DefinitionError, MoveError, PurgeError, SetStreamError, StreamError,
 };
 use bellwether::work::{AnswerError, GroupError, OutcomeError, SendAgainError};
-use bellwether::{DraftError, PublishConfirmedError, PublishError, PublishTypedError, SubscribeError};
+use bellwether::{PublishError, PublishTypedError, SubscribeError};
 use bellwether_access::{AuthenticateError, Denied, LimitExceeded};
 use bellwether_text::with_causes;
 

@@ -15,7 +15,7 @@ use std::{fmt, io};
 use bellwether_broker::{Broker, PublishObserver};
 use bellwether_catalogue::event_type::CheckError;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Asked, Feature, Features, Life, Member, MemberLife, Mesh, NoAnswer, Supervisor, living};
+use bellwether_mesh::{Asked, Feature, Life, Member, MemberLife, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_problems::Problem;
@@ -282,25 +282,14 @@ impl NodeContext {
         self.disk.may_block() && runtime.runtime_flavor() == RuntimeFlavor::CurrentThread
     }
 
-    /// The roles of another node; `None` while there is no link to it.
-    fn features_of(&self, node: &NodeId) -> Option<Features> {
-        self.mesh.as_ref()?.features(node)
-    }
-
     /// Whether a link to another node is up, directly or through the relay of its zone.
     pub(crate) fn is_linked(&self, node: &NodeId) -> bool {
-        self.features_of(node).is_some()
+        self.mesh.as_ref().is_some_and(|mesh| mesh.features(node).is_some())
     }
 
-    /// Whether another node has `stream_votes` on; `None` while there is no link to it.
-    pub(crate) fn votes(&self, node: &NodeId) -> Option<bool> {
-        Some(self.features_of(node)?.has(Feature::StreamVotes))
-    }
-
-    /// Whether another node is linked and ephemeral, so that it keeps neither streams nor copies.
-    fn is_ephemeral(&self, node: &NodeId) -> bool {
-        self.features_of(node)
-            .is_some_and(|features| features.has(Feature::Ephemeral))
+    /// Whether another node has a role; `None` while there is no link to it.
+    pub(crate) fn has_role(&self, node: &NodeId, role: Feature) -> Option<bool> {
+        Some(self.mesh.as_ref()?.features(node)?.has(role))
     }
 
     /// The other members that can keep a copy of a stream of this node.
@@ -325,13 +314,14 @@ impl NodeContext {
         add_impairments(self, &mut placement);
         placement.undialable = mesh.undialable();
         let mut ranked = mesh.ranked_in_zone(&stream.to_string());
-        ranked.retain(|node| node != self.own() && !placement.going.contains_key(node) && !self.is_ephemeral(node));
+        let is_ephemeral = |node: &NodeId| self.has_role(node, Feature::Ephemeral) == Some(true);
+        ranked.retain(|node| node != self.own() && !placement.going.contains_key(node) && !is_ephemeral(node));
         ranked.sort_by_key(|node| placement.undialable.contains(node));
         let prospects = ranked
             .into_iter()
             .filter(|_| !mesh.stops_with_all())
             .map(|node| Prospect {
-                may_vote: self.votes(&node) == Some(true),
+                may_vote: self.has_role(&node, Feature::StreamVotes) == Some(true),
                 node,
             });
         (placement.home_may_vote, placement.prospects) = (self.may_vote(), prospects.collect());
@@ -392,7 +382,8 @@ impl NodeContext {
 
     /// Whether a node is a running member, of any zone, and not ephemeral.
     pub(crate) fn can_be_home(&self, node: &NodeId) -> bool {
-        self.mesh.is_some() && self.running().contains(node) && !self.is_ephemeral(node)
+        let is_ephemeral = self.has_role(node, Feature::Ephemeral) == Some(true);
+        self.mesh.is_some() && self.running().contains(node) && !is_ephemeral
     }
 
     /// Asks another node for something that it knows, without a second attempt.

@@ -72,7 +72,7 @@ async fn contents(Call { api, client, query }: Call<ContentsQuery>) -> Result<Re
     if query_flag("partial", query.partial.as_deref())? {
         api.node.streams().check_list().await?;
     } else {
-        let known = api.node.await_backup_contents().await;
+        let known = api.node.internals().await_backup_contents().await;
         known.map_err(|err| Refusal::new(Reason::NotJoined, err.to_string()))?;
     }
     let mut streams = api.node.streams().list();
@@ -82,7 +82,7 @@ async fn contents(Call { api, client, query }: Call<ContentsQuery>) -> Result<Re
     let building = large_json(move || {
         let streams = streams.iter();
         let streams = streams.map(|stream| json!({"stream": stream.name, "settings": written(&stream.settings)}));
-        json!({"streams": streams.collect::<Vec<_>>(), "definitions": api.node.saved_definitions()})
+        json!({"streams": streams.collect::<Vec<_>>(), "definitions": api.node.internals().saved_definitions()})
     });
     Ok(building.await)
 }
@@ -98,7 +98,7 @@ async fn save(Call { api, client, query }: Call<SaveQuery>, path: InPath) -> Res
     let name = parse_name(&path_parameter(path)?)?;
     may_read(&client, &api.node.streams().find(&name).await?.settings)?;
     may_receive_events_of(&api.node, client.caller(), &name)?;
-    let part = api.node.save_part(&name, query.after).await?;
+    let part = api.node.internals().save_part(&name, query.after).await?;
     // This node may have known earlier settings.
     may_read(&client, part.settings())?;
     let part = check_each(&client, part, |client, message| {
@@ -148,7 +148,7 @@ async fn begin(Call { api, client, .. }: Call, body: Body) -> Result<Response, R
     api.node.streams().check_list().await?;
     let existing = streams.extract_if(.., |name| api.node.streams().get(name).is_some());
     let mut existing: Vec<String> = existing.map(|name| format!("the stream `{name}`")).collect();
-    existing.extend(api.node.leave_out_existing(&mut definitions));
+    existing.extend(api.node.internals().leave_out_existing(&mut definitions));
     if !existing.is_empty() && !skip_existing {
         let words = format!("a restore overwrites nothing, and the mesh has {}", existing.join(", "));
         return Err(Refusal::new(Reason::StreamConflict, words));
@@ -156,7 +156,7 @@ async fn begin(Call { api, client, .. }: Call, body: Body) -> Result<Response, R
     let (event_types, groups) = (definitions.event_types.len(), definitions.groups.len());
     for saved in &definitions.event_types {
         let of_type = |words| format!("the event type `{}`: {words}", excerpt(saved.name()));
-        let restored = api.node.restore_type(saved).await;
+        let restored = api.node.internals().restore_type(saved).await;
         if api.node.event_types().get(saved.name()).is_some() {
             client.audit(Change::new(EVENT_TYPE, saved.name(), "restore"));
         }
@@ -166,7 +166,12 @@ async fn begin(Call { api, client, .. }: Call, body: Body) -> Result<Response, R
     for (name, settings) in definitions.groups {
         let change = Change::new(GROUP, name.as_str(), "restore").values(&Value::Null, &json!(settings));
         let consumer = definitions.consumers.remove(&name);
-        left_out.extend(api.node.restore_group(&name, settings, consumer).map_err(refusal)?);
+        left_out.extend(
+            api.node
+                .internals()
+                .restore_group(&name, settings, consumer)
+                .map_err(refusal)?,
+        );
         client.audit(change);
     }
     let answer = json!({
@@ -212,7 +217,12 @@ async fn restore(
         tracing::info!(%stream, by = client.name(), "a client has restored a stream from a backup");
         client.audit(change.details(details));
     };
-    let left_out = api.node.restore_part(part, on_restored).await.map_err(refusal)?;
+    let left_out = api
+        .node
+        .internals()
+        .restore_part(part, on_restored)
+        .await
+        .map_err(refusal)?;
     Ok(json(
         &json!({"stream": name, "restored": is_last, "left_out": left_out}),
     ))

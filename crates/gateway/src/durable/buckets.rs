@@ -6,12 +6,12 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::audit;
-use bellwether::messages::MessageJson;
+use bellwether::messages::{ContentType, MessageJson};
 use bellwether::streams::{
     Append, Appended, Bucket, Expect, Keeps, KeyCondition, KeyOutcome, MAX_MESSAGES_PER_TOPIC, Protected, Protections,
     ReadStream, StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings, Streams,
 };
-use bellwether::{ContentType, Draft, Pattern};
+use bellwether::{Draft, Pattern};
 use bellwether_delivery::{
     Assurance, OptionText, PublishOptions, Reason, Refusal, may_receive_all, may_receive_stored,
 };
@@ -371,7 +371,7 @@ pub(crate) async fn get(
     if known.is_some_and(|known| known == "*" || known.split(',').any(|known| weak(known) == etag)) {
         return Ok((StatusCode::NOT_MODIFIED, revision, INERT).into_response());
     }
-    let content_type = HeaderValue::from_str(&value.envelope.head().content_type().to_string());
+    let content_type = HeaderValue::from_bytes(value.envelope.head().content_type().to_string().as_bytes());
     let content_type = content_type.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     let value = value.envelope.payload().to_vec();
     Ok(([(header::CONTENT_TYPE, content_type)], revision, INERT, value).into_response())

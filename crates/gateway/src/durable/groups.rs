@@ -126,7 +126,7 @@ impl GroupView {
     /// `None` if the group was deleted meanwhile.
     async fn of(node: &Node, group: GroupName, settings: GroupSettings) -> Option<Self> {
         let (metrics, missing) = node.mesh_group_figures(&group).await.ok()?;
-        let (created_by, changed_by) = node.group_authors(&group).unzip();
+        let (created_by, changed_by) = node.internals().group_authors(&group).unzip();
         Some(Self {
             created_by,
             changed_by,
@@ -250,7 +250,7 @@ pub(crate) async fn outcome(
     let wait = query.wait.as_deref().map(parse_wait).transpose()?.unwrap_or_default();
     let outcome = match (query.number, query.through) {
         (Some(number @ 1..), None) => node.outcome(&name, number, wait).await?,
-        (None, Some(number)) => node.outcome_through(&name, number, wait).await?,
+        (None, Some(number)) => node.internals().outcome_through(&name, number, wait).await?,
         _ => {
             let words = "name either the `number` of a message, from 1 on, or all messages `through` a number";
             return Err(Refusal::bad_query(words));

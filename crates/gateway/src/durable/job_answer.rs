@@ -96,7 +96,7 @@ impl JobAnswer {
     /// Gives many answers to the node. Returns the outcomes in the same order.
     pub(crate) async fn send_all(answers: Vec<Self>, node: &Node, group: &GroupName) -> Vec<Result<(), AnswerError>> {
         for answer in answers.iter().filter(|answer| answer.is_last) {
-            node.end_worker_of(group, &answer.job);
+            node.internals().end_worker_of(group, &answer.job);
         }
         let answers = answers.into_iter().map(|answered| (answered.job, answered.answer));
         node.answer_jobs(group, answers).await
@@ -106,7 +106,7 @@ impl JobAnswer {
     /// and would hand the job back.
     pub(crate) fn send(self, node: &Node, group: &GroupName) -> Answering {
         if self.is_last {
-            node.end_worker_of(group, &self.job);
+            node.internals().end_worker_of(group, &self.job);
         }
         let (node, group) = (node.clone(), group.clone());
         let mut answering: Answering =

@@ -441,7 +441,8 @@ pub(crate) fn add_remainders(api: &Api, stream: &StreamInfo, answer: &mut Value)
     };
     let mut all = vec![remainder(kind, &instance)];
     all.extend(
-        node.may_be_in_history(instance)
+        node.internals()
+            .may_be_in_history(instance)
             .then(|| remainder("history", &instance)),
     );
     let groups = node.groups().into_iter();

@@ -34,13 +34,13 @@ pub(crate) async fn count(node: &Node, response: Response) -> Response {
     let (head, body) = response.into_parts();
     // Cannot fail: a whole answer is in memory.
     let bytes = Box::pin(to_bytes(body, usize::MAX)).await.unwrap_or_default();
-    let reserved = node.client_memory().output.count(bytes.len());
+    let reserved = node.internals().client_memory().output.count(bytes.len());
     Response::from_parts(head, Body::from(counted(bytes, reserved)))
 }
 
 /// Waits for the memory in which an answer is built.
 pub(crate) async fn within_time<T>(node: &Node, reserving: impl Future<Output = T>) -> Result<T, Refusal> {
-    let memory = node.client_memory();
+    let memory = node.internals().client_memory();
     timeout(MAX_WAIT, reserving).await.map_err(|_| {
         memory.refused.add(1);
         let words = format!(

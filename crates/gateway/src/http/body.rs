@@ -25,7 +25,7 @@ pub(crate) use self::unread::Unread;
 /// Time for a client to send the whole body.
 pub(crate) const BODY_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Up to this much of a body that is too large is still read: the largest payload any node can be configured to accept.
-const DISCARD_BYTES: u64 = bellwether::MAX_PAYLOAD_BYTES as u64;
+const DISCARD_BYTES: u64 = bellwether::messages::MAX_PAYLOAD_BYTES as u64;
 /// A client that sends nothing for this long is considered to have stopped sending.
 const DISCARD_IDLE: Duration = Duration::from_millis(300);
 

@@ -56,7 +56,7 @@ impl Client {
 
     /// Records on `audit` what the client has done to a resource.
     pub(crate) fn audit(&self, change: Change) {
-        self.node.audit(self.name(), change);
+        self.node.internals().audit(self.name(), change);
     }
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn authenticate(
             true => caller.open_operator_session(),
             false => caller.open_session(),
         };
-        Ok(opened.inspect_err(|_| node.client_memory().refused.add(1))?)
+        Ok(opened.inspect_err(|_| node.internals().client_memory().refused.add(1))?)
     });
     let client = session.map(|session| Client {
         session: Arc::new(session),

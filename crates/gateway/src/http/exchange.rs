@@ -106,7 +106,7 @@ async fn handle(found: Found, mut request: Request, mut exchange: Exchange) -> R
     // The body counts until the request is answered.
     let share = api.bodies.count(exchange.client.as_ref(), request.body_mut(), window);
     exchange.share = share.clone();
-    let pool = &exchange.connection.api.node.client_memory().output;
+    let pool = &exchange.connection.api.node.internals().client_memory().output;
     // Any list may be large. Probes never wait.
     let is_list = request.method() == Method::GET && route.class.authentication == Authentication::Required;
     if route.class.building_bytes > 0 || is_list && !route.class.stays && !pool.admits(Need::SMALL) {
@@ -118,7 +118,11 @@ async fn handle(found: Found, mut request: Request, mut exchange: Exchange) -> R
 /// Answers a request that only reads. If the answer is large and has to wait for memory, it is dropped and built again.
 async fn build(route: &Route, request: Request, exchange: Exchange) -> Result<Response, Refusal> {
     let node = exchange.connection.api.node.clone();
-    let reserving = node.client_memory().output.reserve_read(route.class.building_bytes);
+    let reserving = node
+        .internals()
+        .client_memory()
+        .output
+        .reserve_read(route.class.building_bytes);
     let mut room = admission::within_time(&node, reserving).await?;
     let (head, _) = request.into_parts();
     if room.is_on_trial() && route.class.building_bytes > 0 {

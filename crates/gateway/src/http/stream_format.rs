@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bellwether::messages::Epoch;
 use bellwether::subscriptions::Filter;
-use bellwether::{Delivery, Epoch, Instance, NodeId, Timestamp};
+use bellwether::{Delivery, Instance, NodeId, Timestamp};
 use bellwether_delivery::{
     ClientSubscription, Inserted, Refusal, ResumeToken, notice, write_cloud_event, write_message,
 };

@@ -10,7 +10,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bellwether::subscription_health::{CLIENT_SESSION, Emission, EmissionWatch, HealthEvent, SESSION_ENDED};
-use bellwether::{Delivery, GapCause, Node, Topic};
+use bellwether::subscriptions::GapCause;
+use bellwether::{Delivery, Node, Topic};
 use bellwether_delivery::{Reason, Refusal};
 use serde_json::json;
 use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep, interval_at};
@@ -58,7 +59,7 @@ pub(crate) struct NamedSession {
 impl NamedSession {
     /// Starts the session and reports it as registered.
     pub(crate) fn start(node: &Node, store: String, name: String) -> Self {
-        let monitoring = node.health_monitoring_of(&store);
+        let monitoring = node.internals().health_monitoring_of(&store);
         let watch = node.subscription_health().watch(&store, &name);
         let this = Self {
             emission: watch.last(),
@@ -117,7 +118,7 @@ impl NamedSession {
     fn poll_health_report(&mut self, context: &mut Context<'_>) {
         while self.checks.poll_tick(context).is_ready() {
             // The settings of the store may have changed, and with them the time for which it may be silent.
-            let monitoring = self.node.health_monitoring_of(&self.store);
+            let monitoring = self.node.internals().health_monitoring_of(&self.store);
             self.delivery_interval = Duration::from_secs(1) / monitoring.throttle_per_second.get();
             if monitoring.check_interval != self.checks.period() {
                 self.checks = every(monitoring.check_interval);
@@ -139,11 +140,18 @@ impl NamedSession {
     /// Publishes what was delivered, once in each interval of the node's metrics.
     fn report_metrics(&mut self) {
         let period = self.counted_since.elapsed();
-        if self.node.metrics_interval().is_some_and(|interval| period >= interval) {
+        if self
+            .node
+            .internals()
+            .metrics_interval()
+            .is_some_and(|interval| period >= interval)
+        {
             let (delivered, gaps) = std::mem::take(&mut self.counts);
             self.counted_since = Instant::now();
             let metrics = json!({"delivered": delivered, "gaps": gaps, "period_ms": period.as_millis()});
-            self.node.report_subscription_metrics(&self.store, &self.name, metrics);
+            self.node
+                .internals()
+                .report_subscription_metrics(&self.store, &self.name, metrics);
         }
     }
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::ContentType;
+use bellwether::messages::ContentType;
 use bellwether_delivery::{Outcome, PendingPublishes, Publication, Reason, Refusal, SessionWatch, Turn};
 use bellwether_text::{Line, Lines, marked_text};
 use bytes::Bytes;

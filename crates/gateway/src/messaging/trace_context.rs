@@ -4,7 +4,8 @@
 //! messages receive the context of the request. The values are passed on unchecked.
 
 use axum::http::{HeaderMap, HeaderName};
-use bellwether::{Headers, TRACEPARENT, TRACESTATE};
+use bellwether::Headers;
+use bellwether::messages::{TRACEPARENT, TRACESTATE};
 
 /// The trace headers of a request; often none.
 #[derive(Debug, Default)]

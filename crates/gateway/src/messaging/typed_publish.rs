@@ -125,7 +125,7 @@ pub(crate) async fn publish(
     let receipt = publication.publish(&api.node, client.session()).await?;
     if let (Type::BuiltIn(message_type), true) = (message_type, receipt.duplicate) {
         let first = match &receipt.id {
-            Some(id) => api.node.first_message(id, &publication.draft.topic).await,
+            Some(id) => api.node.internals().first_message(id, &publication.draft.topic).await,
             None => None,
         };
         let repeated = std::mem::take(&mut publication.draft.payload);
@@ -192,7 +192,7 @@ fn draft(
 ) -> Result<Draft, Refusal> {
     check_built_in_version(query.schema_version)?;
     let (payload, numbers) = parse_typed(body, 1)?;
-    let drafted = node.draft_payload(message_type, payload, topic);
+    let drafted = node.internals().draft_payload(message_type, payload, topic);
     let mut draft = drafted.map_err(|err| Refusal::from(err).map_words(|words| numbers.restore_in_error(words)))?;
     numbers.restore_payload(&mut draft);
     (draft.correlation_id, draft.causation_id) = (query.correlation_id, query.causation_id);

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::alerts::{Paging, Verdict};
+use bellwether::Instance;
+use bellwether::alerts::{AlertState, AlertView, Alerts, MAX_ALERT_ID_BYTES, Paging, Verdict};
 use bellwether::catalogue::Reason as Violation;
 use bellwether::catalogue::alert::severity_topics;
 use bellwether::catalogue::families::alerts::AlertAck;
-use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_message::Severity;
@@ -225,7 +225,7 @@ pub(crate) fn may_hide_some(caller: &Caller) -> bool {
     caller.has_denials(Instance::Alerts) || caller.has_denials(Instance::Health)
 }
 
-/// An alert as clients get it. [`AlertView`] itself cannot get further fields.
+/// An alert as clients get it, with what the silences and the on-call services know about it.
 #[derive(Debug, Serialize)]
 pub(crate) struct AlertRow {
     #[serde(flatten)]

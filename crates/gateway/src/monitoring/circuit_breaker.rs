@@ -180,7 +180,7 @@ async fn answer_anywhere(node: &Node, service: &str, request: Request) -> Result
     }
     let ask = |mesh: &Mesh| mesh.ask_all(&BREAKER, mesh.others(), &(service.to_owned(), request));
     // All have to answer, since a report is for each breaker.
-    let (answers, missing) = node.mesh().map(ask).unwrap_or_default().all().await;
+    let (answers, missing) = node.internals().mesh().map(ask).unwrap_or_default().all().await;
     answers.into_values().flatten().next().ok_or_else(|| {
         let mut words = "there is no circuit breaker for that service".to_owned();
         let silent = missing.iter().filter(|(_, reason)| **reason != NoAnswer::Refused);
@@ -209,7 +209,7 @@ fn answer(node: &Node, service: &str, request: Request) -> Option<Value> {
 
 /// Answers the questions of other nodes.
 pub(crate) fn answer_nodes(node: &Node) {
-    let Some(mesh) = node.mesh() else { return };
+    let Some(mesh) = node.internals().mesh() else { return };
     let node = node.clone();
     mesh.answer(&BREAKER, move |(service, request)| {
         ready(Some(answer(&node, &service, request)))
@@ -248,7 +248,7 @@ fn create(api: &Api, client: &Client, service: &str, given: Options) -> Result<B
     }
     let mut options = api.node.breaker_options();
     if let Some(store) = &given.store {
-        options.settings = api.node.health_monitoring_of(store).breaker();
+        options.settings = api.node.internals().health_monitoring_of(store).breaker();
     }
     if let Some(threshold) = given.failure_threshold {
         options.settings.failure_threshold = threshold;

@@ -61,7 +61,7 @@ pub(crate) async fn compatibility(State(api): State<Api>, client: Client) -> Res
 /// The log filters that are in force in the mesh.
 pub(crate) async fn log_filters(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
     client.may_look()?;
-    Ok(json(&api.node.log_filters()))
+    Ok(json(&api.node.internals().log_filters()))
 }
 
 pub(crate) async fn switch(State(api): State<Api>, client: Client, body: Body) -> Result<Response, Refusal> {

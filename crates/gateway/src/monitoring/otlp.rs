@@ -8,7 +8,8 @@ mod utf_8;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use bellwether::{Instance, TRACEPARENT};
+use bellwether::Instance;
+use bellwether::messages::TRACEPARENT;
 use bellwether_delivery::{Publication, Refusal};
 
 use self::encoding::{Encoding, Part};

@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::Response;
+use bellwether::Node;
+use bellwether::alerts::AlertState;
 use bellwether::services::ServiceHost;
-use bellwether::{AlertState, Node};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
-use bellwether_message::views::report::NodeReport;
+use bellwether_message::views::Snapshot;
 use bellwether_message::views::roster::Lives;
 use bellwether_problems::{Check, Facts, Lists, Roster, judge};
 use serde::Serialize;
@@ -50,8 +51,8 @@ async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
         // A node whose snapshot cannot be read counts as silent.
         let reports = snapshots
             .iter()
-            .filter_map(|json| serde_json::from_str::<NodeReport>(json.get()).ok());
-        let reports = reports.map(|report| (report.snapshot.node.clone(), report)).collect();
+            .filter_map(|json| serde_json::from_str::<Snapshot>(json.get()).ok());
+        let reports = reports.map(|report| (report.node.clone(), report)).collect();
         judge(&Facts { roster, reports, lists })
     };
     Ok(large_json(judging).await)
@@ -63,7 +64,7 @@ fn roster(node: &Node) -> Result<Roster, String> {
         lives: Lives {
             all: as_read(node.member_lives())?,
             zone: node.zone_of(node.id()).map(|zone| zone.to_string()),
-            at: node.timestamp(),
+            at: node.internals().timestamp(),
         },
         joining: as_read(views::joining_of(node))?,
         seeds: as_read(node.seeds())?,

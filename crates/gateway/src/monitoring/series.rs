@@ -53,7 +53,7 @@ async fn list(Call { api, client, query }: Call<SeriesQuery>) -> Result<Response
     if let Some(all) = Pattern::new("*").ok().filter(|_| !client.has_look_permission()) {
         client.may_subscribe(Instance::Metrics, &all)?;
     }
-    let trends = api.node.trends();
+    let trends = api.node.internals().trends();
     let (filter, tags, steps) = (
         query.filter()?,
         wanted_tags(query.tags.as_deref())?,

@@ -4,9 +4,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
+use bellwether::alerts::AlertView;
 use bellwether::audit::Change;
 use bellwether::services::{ServiceHost, Tags};
-use bellwether::{AlertView, Instance, Pattern};
+use bellwether::{Instance, Pattern};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_problems::Kind;

@@ -117,7 +117,7 @@ pub(crate) async fn settings(State(api): State<Api>, client: Client, store: InPa
     client.may_look()?;
     let [store] = store.or(Reason::BadField)?;
     Ok(response::json(&StoreMonitoring::from(
-        api.node.health_monitoring_of(&store),
+        api.node.internals().health_monitoring_of(&store),
     )))
 }
 
@@ -162,7 +162,9 @@ pub(crate) async fn report(
     let integration = api.node.integration();
     let drafted = integration.enabled().then(|| {
         let report = SubscriptionHealth::new(store.as_str(), name.as_str(), event.as_str()).metadata(metadata);
-        api.node.draft_payload(SubscriptionHealth::TYPE, json!(report), None)
+        api.node
+            .internals()
+            .draft_payload(SubscriptionHealth::TYPE, json!(report), None)
     });
     let draft = drafted.transpose().inspect_err(|err| integration.count_failed(err))?;
     let publication = draft.map(|draft| Publication::new(Instance::Health, draft));

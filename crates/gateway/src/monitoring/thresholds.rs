@@ -4,11 +4,11 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use bellwether::Node;
 use bellwether::audit::Change;
 use bellwether::catalogue::Reason as Violation;
 use bellwether::config::thresholds::check_labels;
-use bellwether::metrics::{Threshold, ThresholdReach, ThresholdScope};
-use bellwether::{AddRuleError, Node};
+use bellwether::metrics::{AddRuleError, Threshold, ThresholdReach, ThresholdRule, ThresholdScope};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::{excerpt, without_middle};
 use serde::Deserialize;
@@ -65,7 +65,7 @@ pub(crate) struct ChangeQuery {
 /// The status is added only on request, because `ThresholdRule` refuses unknown fields when a client reads the list.
 pub(crate) async fn list(Call { api, client, query }: Call<ListQuery>) -> Result<Response, Refusal> {
     client.may_look()?;
-    let table = api.node.metric_table();
+    let table = api.node.internals().metric_table();
     if query_flag("status", query.status.as_deref())? {
         let all = table.thresholds_with_reach().await;
         return Ok(json(&Vec::from_iter(
@@ -74,7 +74,7 @@ pub(crate) async fn list(Call { api, client, query }: Call<ListQuery>) -> Result
     }
     let mut in_force = table.thresholds();
     in_force.dedup_by(|one, other| one.rule.id == other.rule.id);
-    Ok(json(&Vec::from_iter(in_force.iter().map(fields))))
+    Ok(json(&Vec::from_iter(in_force.iter().map(|it| &it.rule))))
 }
 
 /// Adds a rule, or replaces the one with this id, and returns the complete rule.
@@ -88,6 +88,7 @@ pub(crate) async fn put(
     let (id, is_for_mesh) = (&threshold.rule.id, threshold.scope == ThresholdScope::Mesh);
     let before = find(&api.node, id, is_for_mesh);
     api.node
+        .internals()
         .metric_table()
         .set(threshold.clone())
         .map_err(|err| match err {
@@ -101,15 +102,15 @@ pub(crate) async fn put(
         &audited(Some(&threshold)),
     ));
     Ok(json(&match is_for_mesh {
-        true => with_status(&threshold, &api.node.metric_table().confirm(id).await),
-        false => fields(&threshold),
+        true => with_status(&threshold, &api.node.internals().metric_table().confirm(id).await),
+        false => json!(threshold.rule),
     }))
 }
 
 pub(crate) async fn delete(Call { api, client, query }: Call<ChangeQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
     let (id, is_for_mesh) = (path_parameter(path)?, query_flag("mesh", query.mesh.as_deref())?);
-    let (table, before) = (api.node.metric_table(), find(&api.node, &id, is_for_mesh));
+    let (table, before) = (api.node.internals().metric_table(), find(&api.node, &id, is_for_mesh));
     let scope = before.as_ref().map(|threshold| threshold.scope);
     match scope {
         Some(ThresholdScope::Mesh) => table.remove_from_mesh(&id),
@@ -138,20 +139,12 @@ pub(crate) async fn delete(Call { api, client, query }: Call<ChangeQuery>, path:
 
 /// The threshold of the mesh, or else the threshold that is in force at this node.
 fn find(node: &Node, id: &str, is_of_mesh: bool) -> Option<Threshold> {
-    let mut all = node.metric_table().thresholds().into_iter();
+    let mut all = node.internals().metric_table().thresholds().into_iter();
     all.find(|it| it.rule.id == id && (!is_of_mesh || it.scope == ThresholdScope::Mesh))
 }
 
-fn fields(threshold: &Threshold) -> Value {
-    let mut fields = json!(threshold.rule);
-    if !threshold.labels.is_empty() {
-        fields["labels"] = json!(threshold.labels);
-    }
-    fields
-}
-
 fn audited(threshold: Option<&Threshold>) -> Value {
-    let mut audited = threshold.map(fields).unwrap_or_default();
+    let mut audited = threshold.map(|it| json!(it.rule)).unwrap_or_default();
     if threshold.is_some_and(|it| it.scope == ThresholdScope::Mesh) {
         audited["scope"] = json!(ThresholdScope::Mesh);
     }
@@ -159,7 +152,8 @@ fn audited(threshold: Option<&Threshold>) -> Value {
 }
 
 fn with_status(threshold: &Threshold, reach: &ThresholdReach) -> Value {
-    let (mut fields, reach) = (fields(threshold), json!(reach));
+    let mut fields = json!(threshold.rule);
+    let reach = json!(reach);
     fields["scope"] = json!(threshold.scope);
     for name in REACH {
         fields[name] = reach[name].clone();
@@ -182,7 +176,7 @@ fn parse(id: String, rule: Value, is_for_mesh: bool) -> Result<Threshold, Refusa
     let invalid = |err: serde_json::Error| {
         let mut words = format!("this is not a valid threshold: {}", without_middle(&err));
         if err.to_string().starts_with("unknown field") {
-            words += &format!(", `labels`, `scope`, `{}`", REACH.join("`, `"));
+            words += &format!(", `scope`, `{}`", REACH.join("`, `"));
         }
         Refusal::violation(Violation::InvalidPayload, &[], words)
     };
@@ -200,5 +194,6 @@ fn parse(id: String, rule: Value, is_for_mesh: bool) -> Result<Threshold, Refusa
     };
     rule.retain(|name, _| !REACH.contains(&name.as_str()));
     let rule = serde_json::from_value(rule.into()).map_err(invalid)?;
-    Ok(Threshold { rule, labels, scope })
+    let rule = ThresholdRule { labels, ..rule };
+    Ok(Threshold { rule, scope })
 }

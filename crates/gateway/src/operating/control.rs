@@ -312,7 +312,7 @@ pub(crate) async fn forget(Call { api, client, .. }: Call, path: InPath) -> Resu
     client.may_administer()?;
     let name = path_parameter(path)?;
     let node = NodeId::new(&name).map_err(|err| Refusal::new(Reason::UnknownMember, err.to_string()))?;
-    let work = api.node.forget_and_list(&node).await.map_err(not_forgotten)?;
+    let work = api.node.forget(&node).await.map_err(not_forgotten)?;
     Ok(json(&on_forgotten(&api, &client, &node, &work)))
 }
 
@@ -335,7 +335,7 @@ pub(crate) struct ForgetQuery {
 pub(crate) async fn forget_down(Call { api, client, query }: Call<ForgetQuery>) -> Result<Response, Refusal> {
     client.may_administer()?;
     let down = match (query_flag("down", query.down.as_deref())?, query.zone) {
-        (true, None) => api.node.forget_down_and_list().await,
+        (true, None) => api.node.forget_down().await,
         (false, Some(zone)) => {
             let zone = ZoneName::new(&zone).map_err(|err| Refusal::bad_query(format!("`zone`: {err}")))?;
             let hosts = api.node.forget_zone(&zone).await.map_err(not_forgotten)?;

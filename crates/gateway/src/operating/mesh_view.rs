@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::response::Response;
-use bellwether::{Delivery, Envelope, Instance, MemberState, Node, NodeId, Pattern, SNAPSHOTS, Subscription};
+use bellwether::status::{MemberState, SNAPSHOTS};
+use bellwether::{Delivery, Envelope, Instance, Node, NodeId, Pattern, Subscription};
 use bellwether_access::{Caller, Permit};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_lock::Mutex;
@@ -51,6 +52,7 @@ list_routes! {
     ///   zone?: text, other_zones?: OtherZone[], without_zone?: text[], nats_own_subjects?: boolean,
     ///   instances: InstanceSnapshot[], own_problems?: {kind subject severity words: text}[],
     ///   ongoing_alerts?: count|null, carried?: {*: text[]}, zones_apart?: text[][], usable_memory_bytes?: count|null,
+    ///   history?: {bytes: count, since: {*: time}, lacks_holder: boolean, problem: text|null}, refused_as_too_old?: text[],
     ///   process: {cpu_ms: count, resident_bytes open_files: count|null}, groups: {*: GroupFigures}}
     /// Link = {peer: text, round_trip_us: count, lanes: {lane: 'urgent'|'events'|'bulk',
     ///   sent_bytes received_bytes lost_packets congestion_window_bytes mtu_bytes: count}[]}
@@ -130,7 +132,9 @@ pub(crate) async fn latest(node: &Node, kept: &KeptSnapshots, max_age: Duration)
 fn subscribe(node: &Node) -> Result<Subscription, Refusal> {
     let internal = |words: String| Refusal::new(Reason::Internal, words);
     let pattern = Pattern::new(&format!("{SNAPSHOTS}:*")).map_err(|err| internal(err.to_string()))?;
-    let subscribed = node.subscribe_at_once(Instance::Diagnostics, [pattern]);
+    let subscribed = node
+        .internals()
+        .subscribe_at_once(Instance::Diagnostics, [pattern], None);
     subscribed.map_err(|err| Refusal::new(Reason::Stopping, err.to_string()))
 }
 

@@ -15,9 +15,11 @@ use std::sync::OnceLock;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use bellwether::integration::IntegrationStatus;
 use bellwether::processes::RunFigures;
+use bellwether::status::{ProcessFigures, SpanCounts};
 use bellwether::work::{GroupFigures, JOB_BUCKETS_MS};
-use bellwether::{Instance, IntegrationStatus, ProcessFigures, SpanCounts, Timestamp};
+use bellwether::{Instance, Timestamp};
 use bellwether_access::Caller;
 use bellwether_delivery::Refusal;
 
@@ -138,7 +140,7 @@ fn write_job_times(api: &Api, out: &mut Exposition) {
     let name = "bellwether_group_job_seconds";
     let help = "Time from handing out a job here until its answer, or the end of its time for an answer.";
     out.describe(name, "histogram", help);
-    for (group, times) in api.node.job_times() {
+    for (group, times) in api.node.internals().job_times() {
         out.histogram(
             name,
             &format!("group=\"{group}\""),
@@ -150,7 +152,7 @@ fn write_job_times(api: &Api, out: &mut Exposition) {
 }
 
 fn write_disk(api: &Api, out: &mut Exposition) {
-    let trouble = api.node.disk_trouble().map(|trouble| trouble.name());
+    let trouble = api.node.internals().disk_trouble().map(|trouble| trouble.name());
     let sample = |problem| (format!("problem=\"{problem}\""), u8::from(trouble == Some(problem)));
     let help = "1 if writes to the disk with the data directory have this problem.";
     out.family(
@@ -163,7 +165,11 @@ fn write_disk(api: &Api, out: &mut Exposition) {
 /// Writes what depends on the clock: when certificate and tokens expire, and how far the clock is off.
 fn write_expiries(api: &Api, out: &mut Exposition) {
     let seconds = |at: Timestamp| at.as_millis() as f64 / 1e3;
-    let certificate = api.node.certificate_expires_at().map(|at| ("", seconds(at)));
+    let certificate = api
+        .node
+        .internals()
+        .certificate_expires_at()
+        .map(|at| ("", seconds(at)));
     let help = "When the certificate of the listeners expires.";
     out.family("bellwether_certificate_expires_timestamp_seconds", help, certificate);
     let tokens = api.access.tokens_in_use(Timestamp::now()).into_iter().map(|token| {
@@ -172,7 +178,7 @@ fn write_expiries(api: &Api, out: &mut Exposition) {
     });
     let help = "When a token expires that a client has used here within the last day.";
     out.family("bellwether_token_expires_timestamp_seconds", help, tokens);
-    let clock = api.node.clock_ahead().map(|ahead| ("", ahead));
+    let clock = api.node.internals().clock_ahead().map(|ahead| ("", ahead));
     let help = "How far the clock of this node is ahead of those of most nodes.";
     out.family("bellwether_clock_ahead_seconds", help, clock);
 }

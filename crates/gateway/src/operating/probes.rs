@@ -3,7 +3,8 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::{Member, MemberState, Node, Readiness};
+use bellwether::status::{MemberState, Readiness};
+use bellwether::{Member, Node};
 use bellwether_delivery::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -89,7 +90,7 @@ fn checks(node: &Node, readiness: &Readiness) -> [Check; 6] {
             false => format!("{wrong}: {}", nodes.join(", ")),
         },
     };
-    let unconfirmed = node.unconfirmed_instances().into_iter();
+    let unconfirmed = node.internals().unconfirmed_instances().into_iter();
     let unconfirmed = unconfirmed.filter(|(_, instances)| *instances > 0);
     let seeds = node.seeds().into_iter().filter(|seed| seed.reason.is_some());
     let duplicates = node.duplicates().into_iter();

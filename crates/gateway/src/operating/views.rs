@@ -157,7 +157,7 @@ pub(crate) async fn joining(State(api): State<Api>, client: Client) -> Result<Re
 }
 
 pub(crate) fn joining_of(node: &Node) -> serde_json::Value {
-    serde_json::json!({"address_problem": node.address_problem(), "missing_members": node.missing_members()})
+    serde_json::json!({"address_problem": node.internals().address_problem(), "missing_members": node.missing_members()})
 }
 
 /// The keys on this node and on the other members, by ids that reveal nothing about the secrets.

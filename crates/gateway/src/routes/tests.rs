@@ -141,16 +141,6 @@ fn schemas_have_the_fields_of_the_types() {
             // Only members in `/v1/members` have them.
             described.retain(|field| !["zone", "tags", "duplicate", "problems"].contains(field));
         }
-        if schema == "Snapshot" {
-            // It is published beside the fields of the type, which cannot grow.
-            assert!(
-                described.remove("own_problems")
-                    && described.remove("ongoing_alerts")
-                    && described.remove("carried")
-                    && described.remove("zones_apart")
-                    && described.remove("usable_memory_bytes")
-            );
-        }
         assert!(!fields.is_empty(), "{schema}");
         assert_eq!(described, fields, "{schema}");
     }

@@ -143,7 +143,7 @@ async fn an_acknowledgement_is_published_and_answered_with_the_alert() {
 async fn the_answer_to_a_resolution_says_that_a_condition_can_open_again() {
     let server = server_with_alerts(&[]).await;
     let problem = Problem::new(Kind::EndpointDisabled, "shop", "it is disabled").context(json!({"endpoint": "shop"}));
-    server.node.keeper().happened(problem);
+    server.node.internals().keeper().happened(problem);
     until("it is raised", || {
         server.node.alerts().is_raised("endpoint_disabled:shop")
     })

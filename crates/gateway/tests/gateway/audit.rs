@@ -204,7 +204,7 @@ async fn no_operation_that_changes_something_lacks_a_record() {
     );
     auditor.expect("GET /v1/backup/view", "stream view back_up", "").await;
     let view = StreamName::new("view").unwrap();
-    let part = server.node.save_part(&view, None).await.unwrap().encode();
+    let part = server.node.internals().save_part(&view, None).await.unwrap().encode();
     server.node.streams().delete(&view).await.unwrap();
     auditor.client = server.client_with(&may).await;
     auditor.client.send("POST", "/v1/restore/view", &[], part).await;

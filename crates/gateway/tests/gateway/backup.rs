@@ -25,7 +25,7 @@ async fn a_backup_needs_the_rights_for_each_message_also_on_topics_that_the_stre
     }
     assert_eq!(all.begin("GET", "/v1/backup/staff", &[], "").await.status(), 200);
     let staff = StreamName::new("staff").unwrap();
-    let part = server.node.save_part(&staff, None).await.unwrap().encode();
+    let part = server.node.internals().save_part(&staff, None).await.unwrap().encode();
     server.node.streams().delete(&staff).await.unwrap();
 
     let limited = [

@@ -1,4 +1,4 @@
-use bellwether::Secrets;
+use bellwether::config::Secrets;
 use serde_json::json;
 
 use crate::server::TestServer;

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use bellwether::{Instance, Node, Overflow, Pattern};
+use bellwether::config::Overflow;
+use bellwether::{Instance, Node, Pattern};
 use bellwether_tests::Lab;
 use bellwether_tests::deadline::{eventually, until};
 use bellwether_tests::embedded::{address, wait_until_linked};

@@ -126,7 +126,7 @@ async fn the_cause_of_an_alert_has_only_lines_that_its_reader_may_receive() {
             200
         );
     }
-    let (host, at) = (server.node.id(), server.node.timestamp());
+    let (host, at) = (server.node.id(), server.node.internals().timestamp());
     let path = format!("/v1/cause?key=down&host={host}&at={at}&context=%7B%22service%22:%22shop%22%7D");
     assert_eq!(
         server

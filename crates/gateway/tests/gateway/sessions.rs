@@ -158,9 +158,10 @@ async fn circuit_breakers_are_listed_and_can_be_reset() {
     let server = monitored_server().await;
     let mut client = server.client().await;
     assert_eq!(client.get("/v1/circuit_breakers").await.json(), json!([]));
-    let breaker = server
-        .node
-        .circuit_breaker("pager", bellwether::BreakerOptions::default());
+    let breaker = server.node.circuit_breaker(
+        "pager",
+        bellwether::subscription_health::circuit_breaker::BreakerOptions::default(),
+    );
     (0..5).for_each(|_| breaker.failure());
     let shown = client.get("/v1/circuit_breakers").await.json();
     shown[0].assert_has(json!({"service": "pager", "state": "open"}));

@@ -94,7 +94,7 @@ async fn a_rule_of_the_mesh_judges_the_numbers_of_a_broadcast_at_another_node() 
         .await
         .json();
     set.assert_has(json!({"scope": "mesh", "series": 0, "too_old": []}));
-    until("b has it", || b.node.metric_table().thresholds().len() == 1).await;
+    until("b has it", || b.node.internals().metric_table().thresholds().len() == 1).await;
     for store in ["main", "test"] {
         let metrics = json!({"error_count": 700, "store": store});
         b.node.integration().broadcast_metrics("persistence", metrics).unwrap();
@@ -116,7 +116,7 @@ async fn a_rule_of_the_mesh_judges_the_numbers_of_a_broadcast_at_another_node() 
     );
     at_b.call("DELETE /v1/thresholds/errors").await;
     until("both have gone", || {
-        !a.node.alerts().is_raised(key) && a.node.metric_table().thresholds().is_empty()
+        !a.node.alerts().is_raised(key) && a.node.internals().metric_table().thresholds().is_empty()
     })
     .await;
 }

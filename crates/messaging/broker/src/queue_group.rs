@@ -88,8 +88,6 @@ pub(crate) struct SeatedLink {
     /// The last seq that the peer has acknowledged.
     pub(crate) acked: AtomicU64,
     pub(crate) is_lost: AtomicBool,
-    /// Whether the peer can be told of dropped messages.
-    pub(crate) takes_reports: AtomicBool,
 }
 
 impl SeatedLink {
@@ -98,7 +96,6 @@ impl SeatedLink {
             peer,
             acked: AtomicU64::new(0),
             is_lost: AtomicBool::new(false),
-            takes_reports: AtomicBool::new(false),
         })
     }
 }
@@ -302,8 +299,7 @@ impl QueueGroup {
 
     /// Whether a present peer can be told of dropped messages.
     pub(crate) fn can_report_to_peer(&self) -> bool {
-        let mut links = self.seats.iter().map(|seat| &seat.link);
-        links.any(|link| link.takes_reports.load(Ordering::Relaxed))
+        !self.seats.is_empty()
     }
 
     /// Whether the group has a member that can be reached.

@@ -29,7 +29,7 @@ pub use self::feeds::history::{NodeHistory, StoredTrends, Stretch, TrendFeed};
 pub use self::feeds::replay::find_message;
 pub use self::linking::metrics::{GossipFigures, LaneFigures, LinkFigures};
 pub use self::linking::questions::{Asked, Missing, NoAnswer, Raw, Subject, Wire};
-pub use self::linking::work_stream::{NoWorkStream, WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
+pub use self::linking::work_stream::{WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
 pub use self::members::lives::{ForgetError, NoticeFiles};
 pub use self::members::own_address::host_network;
 pub use self::mesh::{MemberSet, Mesh, MeshError, MeshSettings};
@@ -58,6 +58,7 @@ pub use bellwether_protocol::own_address::{HostAddress, NoAddress};
 pub use bellwether_protocol::replay::{Candidate, Filter, Query};
 pub use bellwether_protocol::roster::Unlinked;
 pub use bellwether_protocol::seed::SeedStatus;
+pub use bellwether_protocol::too_old::{REPORTED_FOR as TOO_OLD_REPORTED_FOR, UPGRADE_STEP};
 /// What a large asynchronous function returns if other crates call it. The body of an `async fn` is compiled in each crate
 /// that awaits it, with all that the body awaits. In a box, it is compiled once, in its own crate. Not for the path of a
 /// message: each call allocates.

@@ -303,7 +303,7 @@ impl Mesh {
         full.inspect(|session| session.await_acks(now)).count() == 0
     }
 
-    /// The optional features of a node; `None` while the link to it is down.
+    /// The features of a node; `None` while the link to it is down.
     pub fn features(&self, node: &NodeId) -> Option<Features> {
         self.shared.features_of(node)
     }
@@ -316,11 +316,6 @@ impl Mesh {
     /// The features that this node announces.
     pub fn own_features(&self) -> Features {
         self.shared.features
-    }
-
-    /// Whether a link is up to a node that does not have a feature.
-    pub fn has_peer_without(&self, feature: Feature) -> bool {
-        !self.shared.links.all_have(feature)
     }
 
     /// Metrics of the links that this node dialed and that are up, sorted by peer.

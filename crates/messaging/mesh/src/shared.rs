@@ -3,6 +3,7 @@
 mod admission;
 mod member_log;
 mod set_back;
+mod too_old;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -23,6 +24,7 @@ use bellwether_protocol::own_address::{NoAddress, OWN_HOST_NAME};
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_protocol::roster::Roster;
 use bellwether_protocol::seed::SeedStatus;
+use bellwether_protocol::too_old::TooOld;
 use bellwether_protocol::upstream::Upstreams;
 use quinn::ConnectionError;
 use tokio::sync::{mpsc, watch};
@@ -124,6 +126,8 @@ pub(crate) struct Shared {
     /// Set once this node has begun to close its links, for its stop.
     pub(crate) is_leaving: AtomicBool,
     pub(crate) duplicates: Mutex<Duplicates>,
+    /// Nodes that were refused for their release.
+    pub(crate) too_old: Mutex<TooOld>,
     pub(crate) reported_duplicates: OnceLock<admission::ReportedDuplicates>,
     pub(crate) started: Instant,
     pub(crate) wakeups: WakeupSchedule,
@@ -327,7 +331,7 @@ impl Shared {
         copies.lacks(instance, start)
     }
 
-    /// The optional features of a node; `None` while the link to it is down.
+    /// The features of a node; `None` while the link to it is down.
     pub(crate) fn features_of(&self, node: &NodeId) -> Option<Features> {
         match self.in_other_zone(node) {
             Some(other) => other.features,

@@ -88,7 +88,7 @@ impl ContentType {
     /// Whether the JSON of a message has the payload as a string: `text/…`, except `…+json`. Other JSON payloads are
     /// values in it.
     ///
-    /// The name counts as it was given. The first version had this rule, and its clients still read messages by it.
+    /// The name counts as it was given. Clients read messages by the same rule.
     pub fn is_json_string(&self) -> bool {
         match self {
             Self::Text => true,

@@ -1,8 +1,7 @@
 //! Copies of feeds on the disks of other nodes: the requests of these, and the answers. The submodules decide which
 //! nodes keep copies, how fast they are made, and how much is kept of nodes that are gone.
 //!
-//! A request begins with [`COPY_REQUEST`]. It is sent on a stream of its own, and only to nodes with
-//! [`Feature::Copies`](crate::feature::Feature).
+//! A request begins with [`COPY_REQUEST`]. It is sent on a stream of its own.
 
 mod duty;
 mod gone;
@@ -44,8 +43,7 @@ pub enum CopyRequest {
         before: u64,
     },
     /// Requests the copies of other nodes that the receiver has. Answered with lists of [`Holding`]s; the last one is
-    /// empty. Then follows a list with the names of members that are down, and may have more. The first version with
-    /// copies leaves it out.
+    /// empty. Then follows a list with the names of members that are down, and may have more.
     Holdings {
         /// Instance of the feeds.
         instance: u8,

@@ -1,113 +1,117 @@
-//! Optional features beyond the first release.
+//! What a node offers to its peers, as far as that depends on its settings or its state.
 //!
-//! A node names its features in its certificate, so both ends of a connection know them before the first frame. What
-//! depends on a feature is sent only to nodes that have it. Nodes of the first release name none, and close a link on
-//! which anything arrives that they do not know.
+//! A node names its features in its certificate, so both ends of a connection know them before the first frame. Other zones
+//! learn them as bits, from a [listing](crate::zones::Listing).
 
 use bellwether_message::codec::{Decode, Encode};
-use bellwether_message::named;
 
-named! {
-    /// An optional feature. To add a frame, a mark, a stream or a request to the protocol, add a feature for it. Names
-    /// are sent in certificates: lower-case letters, digits and `-`. Other zones know features by their position: a new
-    /// one comes last.
-    pub enum Feature {
-        /// Skips fields after the known ones, and frames, marks and streams of unknown kinds; refuses unknown requests.
-        /// So it may be sent anything that it can safely ignore.
-        SkipsUnknown = "skips-unknown",
-        /// Reads gossip [without what it repeats](crate::gossip_changes).
-        GossipChanges = "gossip-changes",
-        /// Keeps copies of other nodes' feeds, and answers [requests](crate::copies) for copies.
-        Copies = "copies",
-        /// Takes part in work groups: answers the request for a work stream.
-        Work = "work",
-        /// Answers questions of other nodes, each on a stream of its own.
-        Questions = "questions",
-        /// Keeps copies of streams, and can become their home.
-        StreamCopies = "stream-copies",
-        /// As a home, ends the keys of a bucket at their own age. Says whether it has been the home of a stream.
-        KeyAges = "key-ages",
-        /// Rewrites the files of a copy of a stream, and sends parts of them to mend damage.
-        StreamRewrites = "stream-rewrites",
-        /// As a home, sends the parts of a backup.
-        StreamBackups = "stream-backups",
-        /// Knows the voters of streams, and answers questions about elections.
-        StreamElections = "stream-elections",
-        /// Has a disk that lasts, and may be a voter of streams. It depends on a setting.
-        StreamVotes = "stream-votes",
-        /// Keeps the seats of absent members of queue groups, and sends and reads [`Dropped`](crate::mark::Mark::Dropped).
-        QueueSeats = "queue-seats",
-        /// Shares [notices](crate::life::Notice). As a home, says whether a voter may stop, and replaces one that retires.
-        Notices = "notices",
-        /// Comes and goes without notice, and keeps nothing for others. It depends on a setting. Others copy its feeds,
-        /// although it lacks [`Copies`](Self::Copies).
-        Ephemeral = "ephemeral",
-        /// Keeps a silent link for longer if its dialer is in a large mesh.
-        LargeMeshes = "large-meshes",
-        /// Has started without remembered members, as a new or cloned host does. It depends on the data directory.
-        FirstJoin = "first-join",
-        /// As a home, ends the alerts that a former home has raised about its streams.
-        KeptAlerts = "kept-alerts",
-        /// Opens [tunnels](crate::carrying) when it lacks a link, and knows stand-ins.
-        Tunnels = "tunnels",
-        /// Accepts tunnels on TCP. It depends on a setting.
-        Carries = "carries",
-        /// Keeps [history](crate::history), and answers requests for it. It depends on a setting.
-        History = "history",
-        /// Chooses the holders of feeds with [servers first](crate::carrying::servers_first), once all candidates do.
-        ServersFirst = "servers-first",
-        /// Holds copies of the trends of series in its history. It depends on settings.
-        Trends = "trends",
-        /// Gossips less in a calm mesh, and still finds a dead node as quickly.
-        Rests = "rests",
-        /// Enters the hosts of its own zone on their [roll](crate::zones::Rolls).
-        Roll = "roll",
+/// The names in certificates, each at the position of its bit. A new name comes last, and has lower-case letters, digits and `-`.
+///
+/// Nodes of 0.9.0 ask for all of them, and withhold from a peer whatever it does not name. So a node also announces the names
+/// that are no [`Feature`].
+const NAMES: [&str; 24] = [
+    "skips-unknown",
+    "gossip-changes",
+    "copies",
+    "work",
+    "questions",
+    "stream-copies",
+    "key-ages",
+    "stream-rewrites",
+    "stream-backups",
+    "stream-elections",
+    "stream-votes",
+    "queue-seats",
+    "notices",
+    "ephemeral",
+    "large-meshes",
+    "first-join",
+    "kept-alerts",
+    "tunnels",
+    "carries",
+    "history",
+    "servers-first",
+    "trends",
+    "rests",
+    "roll",
+];
+
+/// The bits of `copies` and `stream-copies`. Nodes of 0.9.0 give no copies to a node without them.
+const KEEPS_COPIES: u32 = 1 << 2 | 1 << 5;
+/// The bit of `roll`, which came with 0.9.0. The version of a program is no proof of its release: an embedding program can set it.
+const SINCE_0_9: u32 = 1 << 23;
+
+/// A role that only some nodes have. Its number is its position among the names in certificates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// Has a disk that lasts, and may be a voter of streams.
+    StreamVotes = 10,
+    /// Comes and goes without notice, and keeps nothing for others. Others copy its feeds.
+    Ephemeral = 13,
+    /// Has started without remembered members, as a new or cloned host does.
+    FirstJoin = 15,
+    /// Accepts [tunnels](crate::carrying) on TCP.
+    Carries = 18,
+    /// Keeps [history](crate::history), and answers requests for it.
+    History = 19,
+    /// Holds copies of the trends of series in its history.
+    Trends = 21,
+}
+
+impl Feature {
+    const ALL: [Self; 6] = [
+        Self::StreamVotes,
+        Self::Ephemeral,
+        Self::FirstJoin,
+        Self::Carries,
+        Self::History,
+        Self::Trends,
+    ];
+
+    fn bit(self) -> u32 {
+        1 << self as u8
     }
 }
 
 /// The features of a node, as far as this program knows them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[bincode(crate = "bellwether_message::codec::bincode")]
 pub struct Features(u32);
 
 impl Features {
-    /// Collects the features with these names. Others are of later versions, and ignored.
+    /// What a node of this release announces. `has` says which features it has.
+    pub fn announced(has: impl Fn(Feature) -> bool) -> Self {
+        let mut bits = (1 << NAMES.len()) - 1;
+        for lacking in Feature::ALL.into_iter().filter(|feature| !has(*feature)) {
+            bits &= !lacking.bit();
+        }
+        if has(Feature::Ephemeral) {
+            bits &= !KEEPS_COPIES;
+        }
+        Self(bits)
+    }
+
+    /// Reads the names in a certificate. Unknown names are of later releases, and ignored.
     pub fn from_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let known = names.into_iter().filter_map(Feature::from_name);
-        known.fold(Self::default(), Self::with)
+        let position_of = |name| NAMES.iter().position(|known| *known == name);
+        let positions = names.into_iter().filter_map(position_of);
+        Self(positions.fold(0, |bits, position| bits | 1 << position))
     }
 
-    /// The features of this program on a lasting node.
-    pub fn all() -> Self {
-        let all = Self::from_names(Feature::ALL.map(Feature::name));
-        all.without(Feature::Ephemeral)
-            .without(Feature::FirstJoin)
-            .without(Feature::Carries)
-    }
-
-    /// The features of this program on an ephemeral node. Without those for copies, released nodes skip it, too.
-    pub fn of_ephemeral() -> Self {
-        let for_copies = [Feature::Copies, Feature::StreamCopies, Feature::StreamVotes];
-        for_copies
-            .into_iter()
-            .fold(Self::all().with(Feature::Ephemeral), Self::without)
-    }
-
-    /// These features, and one more.
-    #[must_use]
-    pub fn with(self, feature: Feature) -> Self {
-        Self(self.0 | 1 << feature as u8)
-    }
-
-    /// These features, but one.
-    #[must_use]
-    pub fn without(self, feature: Feature) -> Self {
-        Self(self.0 & !(1 << feature as u8))
+    /// The names for a certificate.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        let all = NAMES.into_iter().enumerate();
+        all.filter_map(move |(position, name)| (self.0 & 1 << position != 0).then_some(name))
     }
 
     /// Whether the node has a feature.
     pub fn has(self, feature: Feature) -> bool {
-        self.0 & (1 << feature as u8) != 0
+        self.0 & feature.bit() != 0
+    }
+
+    /// Whether the node runs a release before 0.9.0, and so is [refused](crate::too_old).
+    pub fn is_too_old(self) -> bool {
+        self.0 & SINCE_0_9 == 0
     }
 }
 
@@ -115,9 +119,67 @@ impl Features {
 mod tests {
     use super::*;
 
+    fn lacking(features: Features) -> Vec<&'static str> {
+        Vec::from_iter(
+            NAMES
+                .into_iter()
+                .filter(|name| features.names().all(|own| own != *name)),
+        )
+    }
+
     #[test]
-    fn features_of_later_versions_are_ignored() {
-        assert!(!Features::from_names(["of-later"]).has(Feature::SkipsUnknown));
-        assert!(Features::from_names(["of-later", "skips-unknown"]).has(Feature::SkipsUnknown));
+    fn each_feature_has_its_own_name() {
+        let names = Feature::ALL.map(|feature| NAMES[feature as usize]);
+        assert_eq!(
+            names,
+            [
+                "stream-votes",
+                "ephemeral",
+                "first-join",
+                "carries",
+                "history",
+                "trends"
+            ]
+        );
+    }
+
+    /// The numbers are what a relay of 0.9.0 lists for such nodes.
+    #[test]
+    fn a_node_announces_all_that_0_9_0_asks_for() {
+        use Feature::*;
+
+        let server = Features::announced(|feature| matches!(feature, StreamVotes | History | Trends));
+        assert_eq!(lacking(server), ["ephemeral", "first-join", "carries"]);
+        assert_eq!(server, Features(0b1111_1011_0101_1111_1111_1111));
+
+        let laptop = Features::announced(|feature| matches!(feature, Ephemeral | FirstJoin));
+        assert_eq!(
+            lacking(laptop),
+            [
+                "copies",
+                "stream-copies",
+                "stream-votes",
+                "carries",
+                "history",
+                "trends"
+            ]
+        );
+        assert_eq!(Features::from_names(laptop.names()), laptop);
+    }
+
+    #[test]
+    fn a_node_without_a_roll_is_too_old_whatever_else_it_names() {
+        let all = Features::announced(|_| true);
+        assert!(!all.is_too_old() && !Features::announced(|_| false).is_too_old());
+        assert!(Features::from_names(all.names().filter(|name| *name != "roll")).is_too_old());
+        assert!(Features::from_names([]).is_too_old());
+    }
+
+    #[test]
+    fn names_of_later_releases_are_ignored() {
+        assert_eq!(
+            Features::from_names(["of-later", "roll"]),
+            Features::from_names(["roll"])
+        );
     }
 }

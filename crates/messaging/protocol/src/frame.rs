@@ -19,10 +19,9 @@ use bytes::{BufMut, BytesMut};
 pub use self::parser::FrameParser;
 pub(crate) use self::parser::read_varint;
 
-/// First byte of a gossip stream.
-pub const STREAM_GOSSIP: u8 = 1;
-/// First byte of a gossip stream whose messages are [without what they repeat](crate::gossip_changes).
-pub const STREAM_GOSSIP_CHANGES: u8 = 3;
+/// First byte of a gossip stream. Its messages are [without what they repeat](crate::gossip_changes). No stream may get the
+/// number 1, which nodes of 0.9.0 read as another form of gossip.
+pub const STREAM_GOSSIP: u8 = 3;
 /// First byte of a data stream.
 pub const STREAM_DATA: u8 = 2;
 /// Maximum length of a stream header in bytes: two names and some integers.

@@ -15,7 +15,6 @@ pub struct InterestAnnouncer {
     announced_version: Option<u64>,
     /// Number of the last resize of a queue group that was announced.
     announced_resize: u64,
-    keeps_seats: bool,
 }
 
 impl InterestAnnouncer {
@@ -31,14 +30,7 @@ impl InterestAnnouncer {
             scope,
             announced_version: None,
             announced_resize: 0,
-            keeps_seats: true,
         }
-    }
-
-    /// For a source without the feature [`QueueSeats`](crate::feature::Feature::QueueSeats). Queue groups are announced as
-    /// new, so that its confirmations show from where on it chooses this node again.
-    pub fn expect_no_seats(&mut self) {
-        self.keeps_seats = false;
     }
 
     /// Returns the frames that announce all changes since the last call; at first, the whole interest.
@@ -74,10 +66,6 @@ impl InterestAnnouncer {
 
     /// Returns the sizes of queue groups that have changed since the last call. Send them after the [frames](Self::frames).
     pub fn queue_members(&mut self, broker: &Broker) -> Vec<QueueMembers> {
-        // The first release would close the link.
-        if !self.keeps_seats {
-            return Vec::new();
-        }
         let (interest, mut changed) = (broker.interest_in(self.scope), Vec::new());
         for (resize, size) in interest.resized_after(self.announced_resize) {
             // The source would ignore the size of a queue group that it does not know yet.
@@ -101,10 +89,7 @@ impl InterestAnnouncer {
                 instance,
                 pattern,
                 added,
-                live_from: match entry.pattern.queue() {
-                    Some(_) if !self.keeps_seats => 0,
-                    _ => broker.live_from(self.slot, entry.instance, &entry.pattern).unwrap_or(0),
-                },
+                live_from: broker.live_from(self.slot, entry.instance, &entry.pattern).unwrap_or(0),
             }),
             false => InterestChange::Remove {
                 instance,

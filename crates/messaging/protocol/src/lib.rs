@@ -46,6 +46,7 @@ pub mod replay;
 pub mod roster;
 pub mod seed;
 pub mod source_ports;
+pub mod too_old;
 pub mod upstream;
 pub mod window;
 pub mod zone_stream;

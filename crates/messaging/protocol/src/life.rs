@@ -89,7 +89,7 @@ pub struct Notice {
     /// The zone of the member, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<ZoneName>,
-    /// The version of the member's program in that epoch. Releases up to 0.8.0 write none.
+    /// The version of the member's program in that epoch. Nodes of 0.9.0 take a member without one for older.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::roster::MAX_MEMBERS;
+use crate::too_old::UPGRADE_STEP;
 
 /// The end of the advice about an address that does not answer.
 const OR_CARRY: &str =
@@ -32,6 +33,8 @@ pub enum DialFailure {
     OtherZone,
     /// The address now belongs to the node with this name, which is not known as a member.
     Stranger(String),
+    /// The node runs a release before 0.9.0.
+    TooOld,
 }
 
 /// Why a link is missing, as far as this node knows.
@@ -105,6 +108,10 @@ impl LinkProblem {
                     "the mesh of the node at {address} has its maximum of {MAX_MEMBERS} members: for more, set `zone`"
                 ),
             ),
+            DialFailure::TooOld => (
+                "unsupported_version",
+                format!("the node at {address} runs a release before 0.9.0: {UPGRADE_STEP}"),
+            ),
             DialFailure::Refused("unsupported_version") => (
                 "unsupported_version",
                 format!("the node at {address} has a version that cannot work with this one"),
@@ -120,7 +127,7 @@ impl LinkProblem {
         };
         let is_lasting = matches!(
             failure,
-            DialFailure::OtherSecret | DialFailure::OtherCluster(_) | DialFailure::Unrelated
+            DialFailure::OtherSecret | DialFailure::OtherCluster(_) | DialFailure::Unrelated | DialFailure::TooOld
         );
         Self {
             name,

@@ -45,8 +45,7 @@ pub enum Mark<'a> {
         /// Id of the new key.
         key: [u8; 8],
     },
-    /// The files of the source are damaged, and these seqs are lost. Not sent to nodes of the first released version,
-    /// which do not know this mark.
+    /// The files of the source are damaged, and these seqs are lost.
     Damaged {
         /// First seq that is lost.
         first: u64,

@@ -66,8 +66,6 @@ pub struct OutgoingFeed {
     is_first_read: bool,
     /// The last gap reported to the peer.
     last_gap: Option<(u64, u64)>,
-    /// Whether the peer knows [`Mark::Damaged`].
-    knows_damage: bool,
     ending: bool,
 }
 
@@ -119,7 +117,6 @@ impl OutgoingFeed {
             interest_known: false,
             is_first_read: true,
             last_gap: None,
-            knows_damage: false,
             ending: false,
         }
     }
@@ -130,19 +127,9 @@ impl OutgoingFeed {
         self.seat = Some(seat);
     }
 
-    /// Reports to the peer what its queue groups drop. By default, nothing is reported.
-    pub fn report_dropped(&mut self) {
-        self.seat.iter().for_each(QueueSeat::report_dropped);
-    }
-
     /// Records that the peer has everything up to this seq.
     pub fn on_ack(&self, seq: u64) {
         self.seat.iter().for_each(|seat| seat.on_ack(seq));
-    }
-
-    /// Reports to the peer which messages are missing because files are damaged. By default, they count as deleted.
-    pub fn report_damage(&mut self) {
-        self.knows_damage = true;
     }
 
     /// Returns the sealer of the stream. Call it before the first fill, for the header that the stream announces. If
@@ -357,7 +344,7 @@ impl OutgoingFeed {
         if self.misses(last) && !is_planted(Planted::GapMarkNotSent) {
             let (first, resumed) = (self.next, self.is_first_read);
             let gap = match cause {
-                GapCause::Storage if self.knows_damage => Mark::Damaged { first, last },
+                GapCause::Storage => Mark::Damaged { first, last },
                 _ => Mark::Gap { first, last, resumed },
             };
             out.put_mark(&sealer.seal_mark(&gap)?);

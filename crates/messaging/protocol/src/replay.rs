@@ -43,8 +43,7 @@ const BATCH_BYTES: usize = 64 * 1024;
 pub struct ReplayRequest {
     /// Instance of the feed.
     pub instance: u8,
-    /// First epoch of the source that is wanted. A source whose present epoch is earlier does not answer, nor does one
-    /// of the first released version unless it is exactly the present one.
+    /// First epoch of the source that is wanted. A source whose present epoch is earlier does not answer.
     pub epoch: u64,
     /// Patterns of the messages wanted.
     pub patterns: Vec<String>,
@@ -57,9 +56,9 @@ pub struct ReplayRequest {
 }
 
 impl ReplayRequest {
-    /// Whether the requester knows [`STILL_SEARCHING`].
+    /// Whether this is a search, whose answer may begin with [`STILL_SEARCHING`].
     pub fn takes_progress(&self) -> bool {
-        self.query.0.as_ref().is_some_and(|query| !query.is_of_first_form)
+        self.query.0.is_some()
     }
 
     /// The patterns; `None` if one of them is invalid.

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! All numbers are little endian. The head is at both ends, so that damage in one place costs only the blocks there. A packed
-//! file keeps its name: one rename puts it in place, and 0.5.0, which cannot read it, still counts it and deletes it.
+//! file keeps its name, so one rename puts it in place.
 
 use std::collections::VecDeque;
 use std::io;

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bellwether_message::views::report::{
-    AlertFilter, ListedAlert, ListedEndpoint, ListedProcess, ListedSubscription, NodeReport,
-};
+use bellwether_message::views::report::{AlertFilter, ListedAlert, ListedEndpoint, ListedProcess, ListedSubscription};
 use bellwether_message::views::roster::{Joining, ListedMember, Liveness, Lives, Seed, own_row};
 use bellwether_message::views::stream::ListedStream;
 use bellwether_message::views::{InstanceInfo, Member, ServiceList, Snapshot};
@@ -18,7 +16,7 @@ pub struct Facts {
     /// The members.
     pub roster: Roster,
     /// The snapshots of the last seconds.
-    pub reports: BTreeMap<NodeId, NodeReport>,
+    pub reports: BTreeMap<NodeId, Snapshot>,
     /// What snapshots lack.
     pub lists: Lists,
 }
@@ -86,19 +84,15 @@ impl Facts {
 
     /// The snapshot of the node that was asked.
     pub fn own_snapshot(&self) -> Option<&Snapshot> {
-        Some(&self.reports.get(self.asked()?)?.snapshot)
+        self.reports.get(self.asked()?)
     }
 
     /// The snapshots, by name, without the last snapshots of nodes that have gone.
     pub fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
-        self.current_reports().map(|report| &report.snapshot)
-    }
-
-    pub(crate) fn current_reports(&self) -> impl Iterator<Item = &NodeReport> {
         let runs = |member: &Member| member.liveness() != Liveness::Down;
         self.reports
             .values()
-            .filter(move |report| self.member(&report.snapshot.node).is_some_and(runs))
+            .filter(move |report| self.member(&report.node).is_some_and(runs))
     }
 
     pub(crate) fn member(&self, node: &NodeId) -> Option<&Member> {

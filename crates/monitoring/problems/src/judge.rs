@@ -10,6 +10,7 @@ mod services;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod too_old;
 mod work;
 
 use std::cmp::Reverse;
@@ -20,6 +21,7 @@ use bellwether_message::planted::{Planted, is_planted};
 
 pub use self::causes::is_part_of;
 pub use self::streams::{copies_commands, stream_problems, unprotected_streams};
+pub use self::too_old::{WHOLE_MESH, too_old};
 use crate::{Facts, Judged, Judgement, Kind, Problem};
 
 /// The problems by kind and key. The alert of a program may have the key of a node's problem, and is another problem.
@@ -36,6 +38,7 @@ pub fn judge(facts: &Facts) -> Judgement {
         streams::find,
         services::find,
         routes::find,
+        too_old::find,
     ] {
         find(facts, &mut problems);
     }

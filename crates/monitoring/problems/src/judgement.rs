@@ -5,7 +5,7 @@ use std::fmt;
 use bellwether_message::{NodeId, Severity, Timestamp};
 use serde::Serialize;
 
-use crate::{Check, Kind, Problem};
+use crate::{Check, Kind, Problem, WHOLE_MESH};
 
 /// All that is wrong in a mesh.
 #[derive(Debug, Default, Serialize)]
@@ -58,8 +58,11 @@ pub struct Judged {
 
 impl Judged {
     /// The remedy, unless that of its cause is enough. A stream may need further steps if its home does not return.
+    /// But refused nodes run, and go on with their streams, so these must not be moved as lost.
     pub fn own_remedy(&self) -> Option<&str> {
-        (self.follows.is_none() || self.check == Check::Streams).then_some(self.remedy.as_str())
+        let may_be_lost = |cause: &str| self.check == Check::Streams && cause != Kind::NodeTooOld.key(WHOLE_MESH);
+        let is_needed = self.follows.as_deref().is_none_or(may_be_lost);
+        is_needed.then_some(self.remedy.as_str())
     }
 }
 

@@ -18,7 +18,7 @@ mod table;
 pub mod words;
 
 pub use self::facts::{Facts, Lists, Roster};
-pub use self::judge::{copies_commands, is_part_of, judge, stream_problems, unprotected_streams};
+pub use self::judge::{WHOLE_MESH, copies_commands, is_part_of, judge, stream_problems, too_old, unprotected_streams};
 pub use self::judgement::{Judged, Judgement, MemberCount};
 pub use self::problem::Problem;
 pub use self::row::{About, Check, Course, Level, Row};

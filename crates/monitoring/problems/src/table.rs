@@ -74,6 +74,10 @@ table! {
         .doctor(Check::Names, Level::Critical, "the second node with a name cannot join the mesh, and ends")
         .remedy("the-alert-duplicate_node_id",
             "stop the second node, or give it another name; if it replaces the first, `bellwether forget NODE` lets it in once that is gone");
+    /// Nodes run a release before 0.9.0, and are refused.
+    NodeTooOld = "node_too_old": Row::new(Condition, Mesh, Error, "refused")
+        .doctor(Check::Versions, Level::Critical, "no messages are exchanged between these nodes and the upgraded ones")
+        .remedy("the-alert-node_too_old", "upgrade all nodes to 0.9.0 first, or stop all and upgrade them together");
     /// Running nodes have no link with each other.
     LinkMissing = "link_missing": Row::new(Condition, Mesh, Critical, "nodes").after_seconds(10)
         .explained_by(&[Kind::NodeCutOff])

@@ -313,19 +313,6 @@ impl Alerts {
         self.node.paging()
     }
 
-    /// The route of an endpoint in this node's configuration.
-    #[doc(hidden)]
-    pub fn configured_route(&self, endpoint: &str) -> Selector {
-        self.node
-            .integration
-            .settings
-            .borrow()
-            .routes
-            .get(endpoint)
-            .cloned()
-            .unwrap_or_default()
-    }
-
     /// The keys of the alerts that have changed after `version`, which is then set to the present version. `None` if that
     /// was too long ago: any alert may have changed.
     #[doc(hidden)]

@@ -14,6 +14,7 @@ mod meshes;
 mod metrics;
 mod peers;
 pub(crate) mod system;
+mod too_old;
 mod units;
 mod zones;
 
@@ -85,6 +86,7 @@ async fn watch_mesh(node: ReportersPart, mesh: Mesh) {
         peers::watch_links(node.clone(), mesh.clone()),
         restart_on_change(node.clone(), instances_interval, peers::watch_interest),
         duplicates::run(node.clone(), mesh.clone()),
+        too_old::run(node.clone(), mesh.clone()),
         lives::run(node.clone(), mesh.clone()),
         if_any(zones),
     );

@@ -61,7 +61,7 @@ impl Client {
         self.session = None;
         let opened = caller
             .open_session()
-            .inspect_err(|_| self.server.node.client_memory().refused.add(1));
+            .inspect_err(|_| self.server.node.internals().client_memory().refused.add(1));
         let session = opened.map_err(|err| match err {
             LimitExceeded::Connections { limit } => Fault::PrincipalConnections(limit),
             _ => Fault::Connections,

@@ -3,7 +3,8 @@
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bellwether::{Delivery, GapCause};
+use bellwether::Delivery;
+use bellwether::subscriptions::GapCause;
 use bellwether_delivery::Inserted;
 
 use super::Client;
@@ -118,7 +119,7 @@ impl Client {
                     }
                     Delivery::Gap(gap) => {
                         if gap.cause == GapCause::SlowSubscriber {
-                            self.server.node.client_memory().lost.add(gap.count);
+                            self.server.node.internals().client_memory().lost.add(gap.count);
                             let line = self.dropped.count(gap.count).and_then(|all| Fault::Dropped(all).line());
                             self.output.tail().extend(line.unwrap_or_default().as_bytes());
                         }
@@ -185,7 +186,7 @@ impl Client {
 
     /// Counts and logs that the client loses its connection, because it reads too little.
     pub(crate) fn on_too_slow(&self) {
-        self.server.node.client_memory().closed.add(1);
+        self.server.node.internals().client_memory().closed.add(1);
         if let Some(occasions) = self.server.slow_clients.count(1) {
             tracing::warn!(
                 client = self.options.name(),

@@ -263,15 +263,15 @@ impl Client {
     ) -> Result<PublishedOnce, PublishError> {
         let node = &self.server.node;
         let draft = instead.unwrap_or_else(|| self.drafts.complete(message.payload));
-        let change = node.change_by(instance, draft);
+        let change = node.internals().change_by(instance, draft);
         let published = match repetition {
-            Repetition::After(seen) => node.publish_after(instance, draft, seen),
-            Repetition::LeftToStreams => node.publish_always(instance, draft),
+            Repetition::After(seen) => node.internals().publish_after(instance, draft, seen),
+            Repetition::LeftToStreams => node.internals().publish_always(instance, draft),
             Repetition::Dropped => node.publish_once(instance, draft, Attempt::default()),
         }?;
         if !published.is_duplicate {
             if let Some((change, session)) = change.zip(self.session.as_ref()) {
-                node.audit(session.caller().name(), *change);
+                node.internals().audit(session.caller().name(), *change);
             }
             if !self.options.echo {
                 self.own_messages.record(instance, published.id.seq);
@@ -333,7 +333,11 @@ impl Client {
             if payloads.peek().is_none() {
                 break;
             }
-            let (seqs, outcome) = self.server.node.publish_run(instance, draft, payloads, &mut wakeups);
+            let (seqs, outcome) = self
+                .server
+                .node
+                .internals()
+                .publish_many(instance, draft, payloads, &mut wakeups);
             for seq in seqs {
                 if !self.options.echo {
                     self.own_messages.record(instance, seq);
@@ -350,7 +354,7 @@ impl Client {
         drop(wakeups);
         if let Some(seq) = last {
             self.is_in_run = true;
-            let id = self.server.node.id_of(instance, seq);
+            let id = self.server.node.internals().id_of(instance, seq);
             if let Some(target) = self.targets.find(&self.server, instance, self.drafts.topic()) {
                 self.note_uncaptured(&target, &id);
             }

@@ -51,7 +51,11 @@ impl Client {
                 continue;
             }
             let client = session.client().cloned();
-            let subscribed = self.server.node.subscribe_client_at_once(instance, patterns, client);
+            let subscribed = self
+                .server
+                .node
+                .internals()
+                .subscribe_at_once(instance, patterns, client);
             parts.push(subscribed.map_err(|err| match err {
                 SubscribeError::Closed => Fault::Stopping,
                 err => refused(&err.to_string()),
@@ -65,7 +69,10 @@ impl Client {
             });
         }
         self.turn.count_work(SUBSCRIPTION_WORK * parts.len());
-        let live: Vec<_> = parts.iter().map(|part| self.server.node.became_live(part)).collect();
+        let live: Vec<_> = parts
+            .iter()
+            .map(|part| self.server.node.internals().became_live(part))
+            .collect();
         let number = self.subscriptions.add(sid, (pattern, queue), parts, permit);
         self.confirmations.add(number, Box::pin(all(live)));
         if self.jetstream.is_some() || !self.server.definitions().register.is_empty() {
@@ -107,7 +114,7 @@ impl Client {
         let node = &self.server.node;
         let left = self
             .subscriptions
-            .leave_queue_group(number, |part| node.leave_queue_group(part));
+            .leave_queue_group(number, |part| node.internals().leave_queue_group(part));
         match left.is_empty() {
             true => {
                 self.confirmations.remove(number);

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use bellwether::messages::DEFAULT_EVENT;
 use bellwether::work::{DEAD_LETTERS, failed_deliveries};
-use bellwether::{DEFAULT_EVENT, Delivery, Draft, Envelope, Instance, Pattern, Subscription, Timestamp, Topic};
+use bellwether::{Delivery, Draft, Envelope, Instance, Pattern, Subscription, Timestamp, Topic};
 use serde_json::{Value, json};
 
 use crate::jetstream::stream::Stream;
@@ -42,7 +43,12 @@ impl ServerContext {
                 let below = pattern.as_str().strip_prefix("$nats:$JS:");
                 below.is_some_and(|below| !below.starts_with("EVENT:"))
             };
-            let is_watched = self.node.subscribed_patterns(Instance::Events).iter().any(may_match);
+            let is_watched = self
+                .node
+                .internals()
+                .subscribed_patterns(Instance::Events)
+                .iter()
+                .any(may_match);
             known.is_watched.store(is_watched, Ordering::Relaxed);
         }
         known.is_watched.load(Ordering::Relaxed)
@@ -51,7 +57,9 @@ impl ServerContext {
     /// Whether a subscription of the mesh matches a topic by a pattern that begins with `$JS`.
     pub(crate) fn is_watched(&self, topic: &Topic) -> bool {
         let names_it = |pattern: &Pattern| pattern.levels().nth(1) == Some("$JS");
-        self.node.has_pattern_for(Instance::Events, topic, &names_it)
+        self.node
+            .internals()
+            .has_pattern_for(Instance::Events, topic, &names_it)
     }
 
     /// Announces that a client has created, changed or deleted a stream. `action` is the word on `audit`.
@@ -157,7 +165,13 @@ pub(super) async fn advise_max_deliveries(server: &ServerContext) {
         let mut before = std::mem::take(&mut subscriptions);
         for instance in limited.values().map(|(stream, ..)| stream.instance()) {
             if !subscriptions.contains_key(&instance) {
-                let subscribe = || server.node.subscribe_at_once(instance, [pattern.clone()]).ok();
+                let subscribe = || {
+                    server
+                        .node
+                        .internals()
+                        .subscribe_at_once(instance, [pattern.clone()], None)
+                        .ok()
+                };
                 subscriptions.extend(before.remove(&instance).or_else(subscribe).map(|it| (instance, it)));
             }
         }

@@ -219,7 +219,7 @@ impl Call {
 
     /// Records on `audit` what the client has done.
     pub(in crate::jetstream) fn audit(&self, change: Change) {
-        self.server.node.audit(self.session.caller().name(), change);
+        self.server.node.internals().audit(self.session.caller().name(), change);
     }
 
     /// Records that the client has created, changed or deleted a stream with a home, and tells subscribers of advisories.
@@ -305,7 +305,7 @@ impl Call {
     fn is_home_away(&self, stream: &Stream) -> bool {
         let node = &self.server.node;
         let home = stream.home_name().and_then(|name| node.streams().get(name));
-        home.zip(node.mesh())
+        home.zip(node.internals().mesh())
             .is_some_and(|(info, mesh)| mesh.is_away(&info.home))
     }
 

@@ -31,7 +31,7 @@ pub(crate) fn load(server: &ServerContext) {
 pub(crate) async fn run(server: &ServerContext, stop: &CancellationToken) {
     let sharing = async {
         // A node without a secret has no mesh.
-        if let Some(mesh) = server.node.mesh() {
+        if let Some(mesh) = server.node.internals().mesh() {
             mesh.share(server).await;
         }
     };
@@ -79,7 +79,7 @@ impl SharedRecords for ServerContext {
 async fn delete_unused(server: &ServerContext) {
     let node = &server.node;
     let mut unused: BTreeMap<(String, String), Instant> = BTreeMap::new();
-    let mut ticks = node.interval(TICK);
+    let mut ticks = node.internals().interval(TICK);
     loop {
         ticks.tick().await;
         server.readers.delete_unused(server.now());
@@ -115,7 +115,7 @@ async fn delete_unused(server: &ServerContext) {
 /// The other members at which a consumer may be in use. Members that are away do not count while this node reaches a
 /// majority. Otherwise it may be the one that is cut off.
 fn possible_users(server: &ServerContext) -> BTreeSet<NodeId> {
-    let Some(mesh) = server.node.mesh() else {
+    let Some(mesh) = server.node.internals().mesh() else {
         return BTreeSet::new();
     };
     let (away, mut present): (BTreeSet<_>, BTreeSet<_>) =

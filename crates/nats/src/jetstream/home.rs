@@ -89,7 +89,7 @@ impl ServerContext {
 
     /// Whether the mesh has no other node. Then clients get the errors of a NATS server without a cluster.
     pub(crate) fn is_alone(&self) -> bool {
-        self.node.mesh().is_none_or(|mesh| mesh.others().is_empty())
+        self.node.internals().mesh().is_none_or(|mesh| mesh.others().is_empty())
     }
 }
 

@@ -63,7 +63,7 @@ struct Part<R> {
 pub(crate) fn load(server: &ServerContext) -> Option<Journal> {
     let folder = StateFolder::nats(server.node.data_dir(), server.node.id());
     let parse = |record: &[u8]| serde_json::from_slice(record).ok();
-    let opened = Journal::open_if_there(server.node.disk().clone(), folder, JOURNAL, parse);
+    let opened = Journal::open_if_there(server.node.internals().disk().clone(), folder, JOURNAL, parse);
     let (journal, saved) = opened
         .inspect_err(|err| tracing::warn!(%err, "the watchers of NATS clients cannot be kept on disk"))
         .ok()?;
@@ -107,7 +107,8 @@ struct Saver<'a> {
 impl Saver<'_> {
     async fn keep_saved(&mut self, stops: &CancellationToken) {
         let server = self.server;
-        let (mut ticks, mut saved_at, mut pause) = (server.node.interval(TICK), Instant::now(), Duration::ZERO);
+        let (mut ticks, mut saved_at, mut pause) =
+            (server.node.internals().interval(TICK), Instant::now(), Duration::ZERO);
         while stops.run_until_cancelled(ticks.tick()).await.is_some() {
             server.awaited.delete_late(server.now());
             if saved_at.elapsed() < pause {
@@ -116,6 +117,7 @@ impl Saver<'_> {
             let present = server.readers.saved(server.now().saturating_sub(SAVED_FROM));
             let deputy = server
                 .node
+                .internals()
                 .mesh()
                 .filter(|_| !present.is_empty())
                 .and_then(|mesh| deputy(server, mesh));
@@ -158,7 +160,7 @@ impl Saver<'_> {
 
 /// The member that follows this node by name, of those that receive readers.
 fn deputy(server: &ServerContext, mesh: &Mesh) -> Option<(NodeId, u64)> {
-    let (own, mut living) = (server.node.id(), Vec::from_iter(server.node.living()));
+    let (own, mut living) = (server.node.id(), Vec::from_iter(server.node.internals().living()));
     living.sort_by(|(a, _), (b, _)| (a < own, a).cmp(&(b < own, b)));
     let receives = |node: &NodeId| {
         let topic = topic(Some(node));
@@ -183,14 +185,14 @@ async fn announce_leaving(server: &ServerContext, closed: &CancellationToken) {
 }
 
 fn announced_bytes(server: &ServerContext) -> usize {
-    MAX_ANNOUNCED_BYTES / server.node.living().len().max(1)
+    MAX_ANNOUNCED_BYTES / server.node.internals().living().len().max(1)
 }
 
 /// Announces as many readers as the `budget` in bytes allows.
 fn announce(server: &ServerContext, records: &[Box<RawValue>], budget: &mut usize) {
     let fitting = first_within(records, *budget);
     *budget -= bytes(fitting);
-    if !fitting.is_empty() && server.node.mesh().is_some() {
+    if !fitting.is_empty() && server.node.internals().mesh().is_some() {
         publish(server, None, fitting);
     }
 }
@@ -220,9 +222,12 @@ fn publish(server: &ServerContext, deputy: Option<&NodeId>, mut records: &[Box<R
 async fn receive(server: &ServerContext) {
     let (node, own_topic) = (&server.node, topic(Some(server.node.id())));
     let patterns = [TOPIC, &own_topic].map(Pattern::new).into_iter().flatten();
-    let subscribed = node.mesh().map(|_| node.subscribe_at_once(INSTANCE, patterns));
+    let subscribed = node
+        .internals()
+        .mesh()
+        .map(|_| node.internals().subscribe_at_once(INSTANCE, patterns, None));
     let Some(Ok(mut messages)) = subscribed else { return };
-    let (mut ticks, mut deputed) = (node.interval(TICK / 5), Deputed::new());
+    let (mut ticks, mut deputed) = (node.internals().interval(TICK / 5), Deputed::new());
     loop {
         tokio::select! {
             delivery = messages.next() => match delivery {
@@ -232,7 +237,7 @@ async fn receive(server: &ServerContext) {
                 None => return,
             },
             _ = ticks.tick(), if !deputed.is_empty() => {
-                let living = node.living();
+                let living = node.internals().living();
                 for (_, records) in deputed.extract_if(.., |sender, _| has_ended(sender, &living)) {
                     announce(server, &records, &mut announced_bytes(server));
                 }

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 
-use bellwether::{Epoch, Instance, MessageId, NodeId};
+use bellwether::messages::Epoch;
+use bellwether::{Instance, MessageId, NodeId};
 
 /// A message of a client on a subject of JetStream.
 #[derive(Debug, Clone, PartialEq, Eq)]

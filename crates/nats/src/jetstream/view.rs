@@ -94,7 +94,7 @@ pub(super) async fn keep_on_disk(server: &ServerContext) {
     loop {
         let wanted = server.definitions().on_disk();
         for instance in wanted {
-            if let Err(err) = server.node.keep_on_disk(instance).await
+            if let Err(err) = server.node.internals().keep_on_disk(instance).await
                 && impossible.insert(instance)
             {
                 tracing::warn!(

@@ -11,23 +11,19 @@ use tokio_rustls::TlsConnector;
 use crate::test_server::TestServer;
 use crate::wire::Wire;
 
+#[expect(deprecated, reason = "ring is the only provider")]
 fn configs() -> (watch::Receiver<Arc<ServerConfig>>, Arc<ClientConfig>) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let certificate = made.cert.der().clone();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let server = ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .unwrap();
+    let server = ServerConfig::builder();
     let server = server
         .with_no_client_auth()
         .with_single_cert(vec![certificate.clone()], key)
         .unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate).unwrap();
-    let client = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap();
+    let client = ClientConfig::builder();
     let client = client.with_root_certificates(roots).with_no_client_auth();
     (watch::channel(Arc::new(server)).1, Arc::new(client))
 }

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 pub use self::contents::ContentsUnknown;
 use crate::durable::streams::{StreamError, StreamName, StreamSettings, overlap};
 use crate::durable::work::{GroupError, GroupName, GroupSettings};
+use crate::internals::Internals;
 use crate::messaging::event_types::{EventType, INSTANCE, TypeError};
 use crate::node::Node;
 
@@ -124,30 +125,6 @@ impl SavedType {
 }
 
 impl Node {
-    /// What a backup of the mesh has beside the streams.
-    #[doc(hidden)]
-    pub fn saved_definitions(&self) -> Definitions {
-        let mut groups = self.groups();
-        groups.retain(|name, settings| is_saved_alone(name, settings));
-        let types = self.event_types().list();
-        let event_types = types.iter().map(|known| SavedType::of(known)).collect();
-        let mut consumers = BTreeMap::new();
-        for instance in Instance::ALL {
-            let of_instance = nats_name(instance).map(|stream| self.consumers_of(&stream));
-            for consumer in of_instance.unwrap_or_default() {
-                // The group of such a consumer has the consumer's name.
-                let group = GroupName::new(name_of(&consumer)).ok();
-                let group = group.filter(|group| groups.get(group).is_some_and(|known| known.instance == instance));
-                consumers.extend(group.map(|group| (group, consumer)));
-            }
-        }
-        Definitions {
-            groups,
-            event_types,
-            consumers,
-        }
-    }
-
     /// The configurations of the NATS consumers of a stream. Empty if this node serves no NATS clients.
     fn consumers_of(&self, stream: &StreamName) -> Vec<Value> {
         let views = self.streams().views();
@@ -169,87 +146,6 @@ impl Node {
         missing
             .map(|name| format!("the NATS consumer `{name}` of `{stream}`, except its work group: {why}"))
             .collect()
-    }
-
-    /// Reads the first part of the backup of a stream, or the one `after` a cursor.
-    #[doc(hidden)]
-    pub async fn save_part(&self, name: &StreamName, after: Option<BackupCursor>) -> Result<BackupPart, StreamError> {
-        let mut part = self.streams().save_part(name, after).await?;
-        if part.is_first() || part.is_last() {
-            let mut groups = self.groups_state().definitions_on(part.definition().id);
-            groups.retain(|group| endpoint_of(group.name.as_str()).is_none());
-            let consumers = self.consumers_of(name);
-            part.attach(json!(Attached { groups, consumers }));
-        }
-        Ok(part)
-    }
-
-    /// Takes out of `saved` what the mesh has already. Returns, for people, those that it has in another form.
-    #[doc(hidden)]
-    pub fn leave_out_existing(&self, saved: &mut Definitions) -> Vec<String> {
-        let mut different = Vec::new();
-        saved.event_types.retain(|saved| {
-            let known = self.event_types().get(&saved.name);
-            let differs = known.as_ref().is_some_and(|known| !saved.is_in(&SavedType::of(known)));
-            different.extend(differs.then(|| format!("the event type `{}`", saved.name)));
-            known.is_none()
-        });
-        saved.groups.retain(|name, settings| {
-            let known = self.group(name);
-            let differs = known.as_ref().is_some_and(|known| known != settings);
-            different.extend(differs.then(|| format!("the work group `{name}`")));
-            known.is_none()
-        });
-        different
-    }
-
-    /// Defines an event type that the mesh does not have.
-    #[doc(hidden)]
-    pub async fn restore_type(&self, saved: &SavedType) -> Result<(), NotRestored> {
-        let present = saved.versions.get_key_value(&saved.present);
-        let rolled_back = present.filter(|_| saved.versions.last_key_value() != present);
-        for (number, schema) in saved.versions.iter().chain(rolled_back) {
-            let schema = serde_json::from_str(schema).map_err(|_| RestoreError::Malformed)?;
-            let set = self.event_types().set(&saved.name, schema, &saved.topics).await?;
-            if set.version.number != *number {
-                let (name, version) = (saved.name.clone(), *number);
-                return Err(NotRestored::OtherVersion { name, version });
-            }
-        }
-        Ok(())
-    }
-
-    /// Creates a work group without a stream, and the NATS `consumer` that it was. Returns, for people, what is left out.
-    #[doc(hidden)]
-    pub fn restore_group(
-        &self,
-        name: &GroupName,
-        settings: GroupSettings,
-        consumer: Option<Value>,
-    ) -> Result<Vec<String>, NotRestored> {
-        if !is_saved_alone(name, &settings) {
-            return Err(RestoreError::Malformed.into());
-        }
-        let stream = nats_name(settings.instance).filter(|_| consumer.is_some());
-        self.set_group(name, settings)?;
-        let left_out = stream.map(|stream| self.restore_consumers(&stream, consumer.as_slice()));
-        Ok(left_out.unwrap_or_default())
-    }
-
-    /// Takes the next part of the backup of a stream. With the last part, this node is the home of the stream, and it has its
-    /// work groups. Calls `on_restored` then, also if the future is dropped. Returns, for people, what is left out.
-    #[doc(hidden)]
-    pub async fn restore_part(
-        &self,
-        part: BackupPart,
-        on_restored: impl FnOnce() + Send + 'static,
-    ) -> Result<Vec<String>, NotRestored> {
-        let (this, (answer, answered)) = (self.clone(), oneshot::channel());
-        self.supervisor().spawn("restore of a stream", async move {
-            drop(answer.send(this.restore_to_end(&part, on_restored).await));
-        });
-        let stopping = || Err(RestoreError::from(StreamError::Stopping).into());
-        answered.await.unwrap_or_else(|_| stopping())
     }
 
     async fn restore_to_end(&self, part: &BackupPart, on_restored: impl FnOnce()) -> Result<Vec<String>, NotRestored> {
@@ -296,6 +192,107 @@ impl Node {
             }),
             false => Ok(()),
         }
+    }
+}
+
+impl Internals<'_> {
+    /// What a backup of the mesh has beside the streams.
+    pub fn saved_definitions(self) -> Definitions {
+        let mut groups = self.node.groups();
+        groups.retain(|name, settings| is_saved_alone(name, settings));
+        let types = self.node.event_types().list();
+        let event_types = types.iter().map(|known| SavedType::of(known)).collect();
+        let mut consumers = BTreeMap::new();
+        for instance in Instance::ALL {
+            let of_instance = nats_name(instance).map(|stream| self.node.consumers_of(&stream));
+            for consumer in of_instance.unwrap_or_default() {
+                // The group of such a consumer has the consumer's name.
+                let group = GroupName::new(name_of(&consumer)).ok();
+                let group = group.filter(|group| groups.get(group).is_some_and(|known| known.instance == instance));
+                consumers.extend(group.map(|group| (group, consumer)));
+            }
+        }
+        Definitions {
+            groups,
+            event_types,
+            consumers,
+        }
+    }
+
+    /// Reads the first part of the backup of a stream, or the one `after` a cursor.
+    pub async fn save_part(self, name: &StreamName, after: Option<BackupCursor>) -> Result<BackupPart, StreamError> {
+        let mut part = self.node.streams().save_part(name, after).await?;
+        if part.is_first() || part.is_last() {
+            let mut groups = self.node.groups_state().definitions_on(part.definition().id);
+            groups.retain(|group| endpoint_of(group.name.as_str()).is_none());
+            let consumers = self.node.consumers_of(name);
+            part.attach(json!(Attached { groups, consumers }));
+        }
+        Ok(part)
+    }
+
+    /// Takes out of `saved` what the mesh has already. Returns, for people, those that it has in another form.
+    pub fn leave_out_existing(self, saved: &mut Definitions) -> Vec<String> {
+        let mut different = Vec::new();
+        saved.event_types.retain(|saved| {
+            let known = self.node.event_types().get(&saved.name);
+            let differs = known.as_ref().is_some_and(|known| !saved.is_in(&SavedType::of(known)));
+            different.extend(differs.then(|| format!("the event type `{}`", saved.name)));
+            known.is_none()
+        });
+        saved.groups.retain(|name, settings| {
+            let known = self.node.group(name);
+            let differs = known.as_ref().is_some_and(|known| known != settings);
+            different.extend(differs.then(|| format!("the work group `{name}`")));
+            known.is_none()
+        });
+        different
+    }
+
+    /// Defines an event type that the mesh does not have.
+    pub async fn restore_type(self, saved: &SavedType) -> Result<(), NotRestored> {
+        let present = saved.versions.get_key_value(&saved.present);
+        let rolled_back = present.filter(|_| saved.versions.last_key_value() != present);
+        for (number, schema) in saved.versions.iter().chain(rolled_back) {
+            let schema = serde_json::from_str(schema).map_err(|_| RestoreError::Malformed)?;
+            let set = self.node.event_types().set(&saved.name, schema, &saved.topics).await?;
+            if set.version.number != *number {
+                let (name, version) = (saved.name.clone(), *number);
+                return Err(NotRestored::OtherVersion { name, version });
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates a work group without a stream, and the NATS `consumer` that it was. Returns, for people, what is left out.
+    pub fn restore_group(
+        self,
+        name: &GroupName,
+        settings: GroupSettings,
+        consumer: Option<Value>,
+    ) -> Result<Vec<String>, NotRestored> {
+        if !is_saved_alone(name, &settings) {
+            return Err(RestoreError::Malformed.into());
+        }
+        let stream = nats_name(settings.instance).filter(|_| consumer.is_some());
+        self.node.set_group(name, settings)?;
+        let left_out = stream.map(|stream| self.node.restore_consumers(&stream, consumer.as_slice()));
+        Ok(left_out.unwrap_or_default())
+    }
+
+    /// Takes the next part of the backup of a stream. With the last part, this node is the home of the stream, and it has its
+    /// work groups. Calls `on_restored` then, also if the future is dropped. Returns, for people, what is left out.
+    pub async fn restore_part(
+        self,
+        part: BackupPart,
+        on_restored: impl FnOnce() + Send + 'static,
+    ) -> Result<Vec<String>, NotRestored> {
+        let (this, (answer, answered)) = (self.node.clone(), oneshot::channel());
+        self.node.supervisor().spawn("restore of a stream", async move {
+            drop(answer.send(this.restore_to_end(&part, on_restored).await));
+        });
+        let stopping = || Err(RestoreError::from(StreamError::Stopping).into());
+        answered.await.unwrap_or_else(|_| stopping())
     }
 }
 

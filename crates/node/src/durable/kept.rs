@@ -205,7 +205,7 @@ impl Node {
         let Item { name, count, .. } = item;
         let (fate, words) = match item.kind {
             KeptKind::Jobs => {
-                let (fate, remedy) = match self.has_had_worker(&GroupName::new(name).ok()?) {
+                let (fate, remedy) = match self.internals().has_had_worker(&GroupName::new(name).ok()?) {
                     true => (Fate::Waits, "its workers have to do them"),
                     false => (Fate::Blocks, "start a worker, or delete the group"),
                 };

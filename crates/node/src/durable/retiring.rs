@@ -90,7 +90,10 @@ impl Node {
             }
             if let Err(err) = self.forget_members().await {
                 // A broken disk is a reason to retire.
-                let is_broken = self.disk_trouble().is_some_and(|trouble| trouble.stops_writes());
+                let is_broken = self
+                    .internals()
+                    .disk_trouble()
+                    .is_some_and(|trouble| trouble.stops_writes());
                 if !is_forced && !is_broken && err.kind() != io::ErrorKind::ReadOnlyFilesystem {
                     return Err(RetireError::Storage(err));
                 }

@@ -96,7 +96,7 @@ impl Host for HostOfStreams {
 
 /// Reports the problems of streams, for as long as the node runs.
 pub(crate) async fn report_problems(node: &Node) {
-    let (mut watch, mut ticks) = (ProblemWatch::default(), node.interval(ProblemWatch::PERIOD));
+    let (mut watch, mut ticks) = (ProblemWatch::default(), node.reporting().interval(ProblemWatch::PERIOD));
     loop {
         ticks.tick().await;
         if node.integration().enabled() {
@@ -106,8 +106,13 @@ pub(crate) async fn report_problems(node: &Node) {
 }
 
 fn check(node: &Node, watch: &mut ProblemWatch) {
-    let (keeper, streams) = (node.keeper(), node.streams().examine());
-    let living = node.living().into_iter().map(|(member, _)| member).collect();
+    let (keeper, streams) = (node.reporting().keeper(), node.streams().examine());
+    let living = node
+        .reporting()
+        .living()
+        .into_iter()
+        .map(|(member, _)| member)
+        .collect();
     let found = watch.check(
         &streams,
         (node.id(), &living),

@@ -212,7 +212,7 @@ impl Node {
     fn write_backlog(&self, instance: Instance, backlog: &[BatchTail]) -> io::Result<()> {
         let (feeds, broker) = (self.feeds(), self.broker());
         let folder = kept::folder(&feeds.data_dir, instance, self.id());
-        let log = FeedLog::open(self.disk().clone(), folder, broker.source().clone())?;
+        let log = FeedLog::open(self.internals().disk().clone(), folder, broker.source().clone())?;
         kept::write(&log, (&feeds.cluster, instance), backlog, salt(instance)).map_err(io::Error::other)?;
         let retention = Retention {
             bytes: BACKLOGS.saturating_mul(broker.settings(instance).backlog_bytes as u64),
@@ -234,7 +234,7 @@ pub(crate) fn delete_when_captured(node: &Node) {
 }
 
 async fn delete_kept(node: Node, instance: Instance, log: FeedLog) {
-    let (mut ticks, started) = (node.interval(ASK_INTERVAL), Instant::now());
+    let (mut ticks, started) = (node.reporting().interval(ASK_INTERVAL), Instant::now());
     // `None` until the files are read.
     let mut left = None;
     loop {

@@ -52,6 +52,7 @@ pub(crate) use self::absence::report_problems;
 pub(crate) use self::losses::{Loss, raise_work_lost, report_crash};
 pub(crate) use self::metrics::report_metrics;
 use crate::durable::streams::is_done_before;
+use crate::internals::Internals;
 use crate::messaging::selection::select;
 use crate::node::Node;
 
@@ -67,20 +68,6 @@ impl Node {
         self.groups_state().set(name, settings, None)
     }
 
-    /// Like [`set_group`](Self::set_group), for a group that the configurations of several nodes define. `changed_at`
-    /// is when this node's was last changed: of all, the newest counts, in whatever order the nodes start.
-    ///
-    /// # Errors
-    /// [`GroupError`]; nothing has changed.
-    pub fn configure_group(
-        &self,
-        name: &GroupName,
-        settings: GroupSettings,
-        changed_at: Timestamp,
-    ) -> Result<bool, GroupError> {
-        self.groups_state().set(name, settings, Some(changed_at))
-    }
-
     /// The groups of the mesh, with their settings.
     pub fn groups(&self) -> BTreeMap<GroupName, GroupSettings> {
         self.groups_state().settings()
@@ -89,12 +76,6 @@ impl Node {
     /// The settings of a group, if there is one with this name.
     pub fn group(&self, name: &GroupName) -> Option<GroupSettings> {
         self.groups_state().settings_of(name)
-    }
-
-    /// The nodes that have created or rewound a group, and that have made the last change to its definition.
-    #[doc(hidden)]
-    pub fn group_authors(&self, name: &GroupName) -> Option<(NodeId, NodeId)> {
-        self.groups_state().authors(name)
     }
 
     /// Deletes a group with its state. Its workers end. Returns whether there was one.
@@ -114,29 +95,6 @@ impl Node {
     /// nodes, see [`mesh_group_figures`](Self::mesh_group_figures).
     pub fn group_figures(&self) -> BTreeMap<GroupName, GroupFigures> {
         self.groups_state().figures()
-    }
-
-    /// Whether a worker has connected to a group, at any node, since this node started.
-    #[doc(hidden)]
-    pub fn has_had_worker(&self, name: &GroupName) -> bool {
-        self.groups_state().has_had_worker(name)
-    }
-
-    /// Waits a moment, in which the groups count the messages that were just published.
-    #[doc(hidden)]
-    pub async fn count_jobs(&self) {
-        self.groups_state().count_jobs().await;
-    }
-
-    /// Whether a group can work on messages of this node before this time, if it has workers.
-    #[doc(hidden)]
-    pub fn has_jobs_before(&self, name: &GroupName, until: tokio::time::Instant) -> bool {
-        self.groups_state().has_jobs_before(name, until)
-    }
-
-    /// How long the jobs have taken that this node has handed out, by group.
-    pub fn job_times(&self) -> BTreeMap<GroupName, JobTimes> {
-        self.groups_state().job_times()
     }
 
     /// The sum of the counters of all nodes that answer within a second, and the names of those that do not. For a group
@@ -160,38 +118,6 @@ impl Node {
         within: Duration,
     ) -> Result<MessageOutcome, OutcomeError> {
         self.groups_state().outcome(name, (number, number), within).await
-    }
-
-    /// Waits for up to `within` until a group is done with all messages of its stream up to this number. If any of them is
-    /// a dead letter, that is the outcome.
-    ///
-    /// # Errors
-    /// [`OutcomeError`].
-    pub async fn outcome_through(
-        &self,
-        name: &GroupName,
-        number: u64,
-        within: Duration,
-    ) -> Result<MessageOutcome, OutcomeError> {
-        self.groups_state().outcome(name, (1, number), within).await
-    }
-
-    /// Whether a message of a group's stream needs no more work, as certainly as after a confirmed answer.
-    #[doc(hidden)]
-    pub async fn confirm_done(&self, name: &GroupName, number: u64) -> bool {
-        self.groups_state().confirm_done(name, number).await
-    }
-
-    /// Removes the messages that no group needs from a stream with the retention `interest`, at once.
-    #[doc(hidden)]
-    pub async fn remove_unneeded(&self, stream: &StreamName) {
-        self.groups_state().remove_unneeded(stream).await;
-    }
-
-    /// What a group has done with the messages of each member, or a member that does not answer.
-    #[doc(hidden)]
-    pub async fn group_done(&self, name: &GroupName) -> Result<Vec<DoneBefore>, NodeId> {
-        self.groups_state().done(name).await
     }
 
     /// Starts a worker of a group on this node.
@@ -222,39 +148,6 @@ impl Node {
         self.groups_state().answer(group, answers, true).await
     }
 
-    /// Like [`answer_jobs`](Self::answer_jobs), but does not wait for the voters of a stream: after the loss of its home,
-    /// the jobs may be handed out again.
-    pub async fn answer_jobs_unconfirmed(
-        &self,
-        group: &GroupName,
-        answers: impl IntoIterator<Item = (JobId, Answer)>,
-    ) -> Vec<Result<(), AnswerError>> {
-        self.groups_state().answer(group, answers, false).await
-    }
-
-    /// Reports a job of a stream as done, with all before it that the group has handed out. They must be
-    /// [detached](Job::detach). Ready once the home of the stream has the answer; with elections, a majority.
-    ///
-    /// # Errors
-    /// [`AnswerError`].
-    pub async fn answer_jobs_through(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
-        self.groups_state().answer_through(group, job, true).await
-    }
-
-    /// Like [`answer_jobs_through`](Self::answer_jobs_through), but does not wait for the voters of the stream.
-    ///
-    /// # Errors
-    /// [`AnswerError`].
-    pub async fn answer_jobs_through_unconfirmed(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
-        self.groups_state().answer_through(group, job, false).await
-    }
-
-    /// Gives no more jobs to the worker of this node that has `job`. Call it before the last answer of a worker that is
-    /// about to end. Otherwise the worker gets a further job, which counts as delivered although it is not worked on.
-    pub fn end_worker_of(&self, group: &GroupName, job: &JobId) {
-        self.groups_state().end_worker_of(group, job);
-    }
-
     /// The dead letters of a group that the nodes keep beyond the backlogs of instances in memory: up to `last` of each
     /// node. The flag is false if a node has not answered in time.
     pub async fn kept_dead_letters(&self, group: &GroupName, last: usize) -> (Vec<Envelope>, bool) {
@@ -267,6 +160,109 @@ impl Node {
     /// [`SendAgainError`].
     pub async fn send_dead_letter_again(&self, group: &GroupName, id: &MessageId) -> Result<(), SendAgainError> {
         self.groups_state().send_dead_letter_again(group, id).await
+    }
+}
+
+impl Internals<'_> {
+    /// Like [`set_group`](Node::set_group), for a group that the configurations of several nodes define. `changed_at`
+    /// is when this node's was last changed: of all, the newest counts, in whatever order the nodes start.
+    ///
+    /// # Errors
+    /// [`GroupError`]; nothing has changed.
+    pub fn configure_group(
+        self,
+        name: &GroupName,
+        settings: GroupSettings,
+        changed_at: Timestamp,
+    ) -> Result<bool, GroupError> {
+        self.node.groups_state().set(name, settings, Some(changed_at))
+    }
+
+    /// The nodes that have created or rewound a group, and that have made the last change to its definition.
+    pub fn group_authors(self, name: &GroupName) -> Option<(NodeId, NodeId)> {
+        self.node.groups_state().authors(name)
+    }
+
+    /// Whether a worker has connected to a group, at any node, since this node started.
+    pub fn has_had_worker(self, name: &GroupName) -> bool {
+        self.node.groups_state().has_had_worker(name)
+    }
+
+    /// Waits a moment, in which the groups count the messages that were just published.
+    pub async fn count_jobs(self) {
+        self.node.groups_state().count_jobs().await;
+    }
+
+    /// Whether a group can work on messages of this node before this time, if it has workers.
+    pub fn has_jobs_before(self, name: &GroupName, until: tokio::time::Instant) -> bool {
+        self.node.groups_state().has_jobs_before(name, until)
+    }
+
+    /// How long the jobs have taken that this node has handed out, by group.
+    pub fn job_times(self) -> BTreeMap<GroupName, JobTimes> {
+        self.node.groups_state().job_times()
+    }
+
+    /// Waits for up to `within` until a group is done with all messages of its stream up to this number. If any of them is
+    /// a dead letter, that is the outcome.
+    ///
+    /// # Errors
+    /// [`OutcomeError`].
+    pub async fn outcome_through(
+        self,
+        name: &GroupName,
+        number: u64,
+        within: Duration,
+    ) -> Result<MessageOutcome, OutcomeError> {
+        self.node.groups_state().outcome(name, (1, number), within).await
+    }
+
+    /// Whether a message of a group's stream needs no more work, as certainly as after a confirmed answer.
+    pub async fn confirm_done(self, name: &GroupName, number: u64) -> bool {
+        self.node.groups_state().confirm_done(name, number).await
+    }
+
+    /// Removes the messages that no group needs from a stream with the retention `interest`, at once.
+    pub async fn remove_unneeded(self, stream: &StreamName) {
+        self.node.groups_state().remove_unneeded(stream).await;
+    }
+
+    /// What a group has done with the messages of each member, or a member that does not answer.
+    pub async fn group_done(self, name: &GroupName) -> Result<Vec<DoneBefore>, NodeId> {
+        self.node.groups_state().done(name).await
+    }
+
+    /// Like [`answer_jobs`](Node::answer_jobs), but does not wait for the voters of a stream: after the loss of its home,
+    /// the jobs may be handed out again.
+    pub async fn answer_jobs_unconfirmed(
+        self,
+        group: &GroupName,
+        answers: impl IntoIterator<Item = (JobId, Answer)>,
+    ) -> Vec<Result<(), AnswerError>> {
+        self.node.groups_state().answer(group, answers, false).await
+    }
+
+    /// Reports a job of a stream as done, with all before it that the group has handed out. They must be
+    /// [detached](Job::detach). Ready once the home of the stream has the answer; with elections, a majority.
+    ///
+    /// # Errors
+    /// [`AnswerError`].
+    pub async fn answer_jobs_through(self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
+        self.node.groups_state().answer_through(group, job, true).await
+    }
+
+    /// Like [`answer_jobs_through`](Internals::answer_jobs_through), but does not wait for the voters of the stream.
+    ///
+    /// # Errors
+    /// [`AnswerError`].
+    pub async fn answer_jobs_through_unconfirmed(self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
+        self.node.groups_state().answer_through(group, job, false).await
+    }
+
+    /// Gives no more jobs to the worker of this node that has `job`. Call it before the last answer of a worker that is
+    /// about to end. Otherwise the worker gets a further job, which counts as delivered although it is not worked on.
+    pub fn end_worker_of(self, group: &GroupName, job: &JobId) {
+        self.node.groups_state().end_worker_of(group, job);
     }
 }
 

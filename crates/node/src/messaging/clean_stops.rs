@@ -19,7 +19,7 @@ const MAX_STOPS: usize = 32;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Stop {
     epoch: Epoch,
-    /// Empty if the epoch was spoilt, so that releases up to 0.8.0 take it for a crash.
+    /// Empty if the epoch was spoilt.
     ends: Vec<FeedEnd>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_spoilt: bool,

@@ -12,6 +12,7 @@ pub use bellwether_message::{KeyId, KeyIdError, KeyRing, SecretError};
 use serde::Serialize;
 use tokio::sync::watch;
 
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// The keys of this node and those that the other members have reported. Serialized, it is the response to `GET
@@ -64,7 +65,7 @@ impl Node {
     ///
     /// From its return on, messages are signed with the first secret, all listed secrets verify, and any other is
     /// refused. Links whose peer has authenticated with a removed key are closed and dialed again; messages in transit
-    /// on them are sent again. [`watch_key_ring`](Self::watch_key_ring) notifies listeners of the change. It blocks the
+    /// on them are sent again. It blocks the
     /// calling thread for some milliseconds.
     ///
     /// To replace the secret of a whole mesh, go through all nodes three times: add the new secret after the old one,
@@ -109,11 +110,13 @@ impl Node {
             members: members.collect(),
         }
     }
+}
 
+impl Internals<'_> {
     /// Watches the keyring; the receiver is notified when the secrets are replaced. It is for listeners whose own keys
     /// derive from the cluster's. `None` without a cluster secret.
-    pub fn watch_key_ring(&self) -> Option<watch::Receiver<Arc<KeyRing>>> {
-        self.mesh().map(bellwether_mesh::Mesh::watch_keyring)
+    pub fn watch_key_ring(self) -> Option<watch::Receiver<Arc<KeyRing>>> {
+        self.node.mesh().map(bellwether_mesh::Mesh::watch_keyring)
     }
 }
 

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The members count only for the cluster and the machine that have stored them: the copy of a disk must not dial the
-//! mesh of the original.
+//! mesh of the original. The same holds for the stored roll, which does not name its owner. So the file is written at each first
+//! start, still without members: a node may be killed when it has stored the roll, and no member yet.
 
 use std::fs;
 use std::io;
@@ -67,8 +68,9 @@ impl MembersFile {
         })
     }
 
-    /// Reads the members for a start. A damaged file is set aside.
-    pub(crate) fn load(&self) -> Vec<KnownMember> {
+    /// Reads the members for a start. `None` unless this cluster and this machine have written the file. A damaged
+    /// file is set aside.
+    pub(crate) fn load(&self) -> Option<Vec<KnownMember>> {
         let stored = self.file.read(
             "cannot read the remembered members: only the seeds are dialed",
             |content| {
@@ -76,34 +78,36 @@ impl MembersFile {
                     .map(|stored: Stored| (Some(stored), true))
                     .unwrap_or_default()
             },
-        );
-        let Some(stored) = stored else { return Vec::new() };
+        )?;
         if !self.is_own(&stored) {
             let path = self.file.path().display();
             tracing::info!(%path, "the remembered members are of another cluster or machine: dropped");
-            return Vec::new();
+            return None;
         }
         *self.written.lock() = Some(stored.members.clone());
-        stored.members
+        Some(stored.members)
     }
 
     fn is_own(&self, stored: &Stored) -> bool {
         (&stored.cluster, &stored.machine) == (&self.cluster, &self.machine)
     }
 
-    /// Stores the members that the mesh knows at present.
+    /// Stores the members that the mesh knows at present. A node that leaves for good removes the file.
     async fn store(self: &Arc<Self>, mesh: &Mesh) -> io::Result<()> {
         let (file, mesh) = (self.clone(), mesh.clone());
-        let write = move || file.write(|| mesh.known_members());
+        let write = move || file.write(|| (!mesh.leaves_for_good()).then(|| mesh.known_members()));
         match self.may_block {
             true => on_thread(write).await,
             false => write(),
         }
     }
 
-    fn write(&self, members: impl FnOnce() -> Vec<KnownMember>) -> io::Result<()> {
+    fn write(&self, members: impl FnOnce() -> Option<Vec<KnownMember>>) -> io::Result<()> {
         let mut written = self.written.lock();
-        let members = members();
+        let Some(members) = members() else {
+            *written = None;
+            return self.file.remove();
+        };
         if written.as_ref() == Some(&members) {
             return Ok(());
         }
@@ -114,10 +118,7 @@ impl MembersFile {
             members,
         };
         *written = None;
-        match stored.members.is_empty() {
-            true => self.file.remove()?,
-            false => self.file.write(&serde_json::to_vec(&stored)?)?,
-        }
+        self.file.write(&serde_json::to_vec(&stored)?)?;
         *written = Some(stored.members);
         Ok(())
     }
@@ -200,7 +201,7 @@ mod tests {
         }
     }
 
-    fn members() -> Vec<KnownMember> {
+    fn members() -> Option<Vec<KnownMember>> {
         let member = |node, address: &str, zone: &str, has_left| KnownMember {
             node: NodeId::new(node).unwrap(),
             epoch: Epoch(7),
@@ -209,10 +210,10 @@ mod tests {
             has_left,
             version: None,
         };
-        vec![
+        Some(vec![
             member("b", "10.0.0.2:7400", "", false),
             member("c", "[fd00::3]:7400", "far", true),
-        ]
+        ])
     }
 
     #[test]
@@ -226,9 +227,11 @@ mod tests {
         );
         assert_eq!(file(folder, "prod", Some("5f0c31aa")).load(), members());
         for (cluster, machine) in [("test", Some("5f0c31aa")), ("prod", Some("00000000")), ("prod", None)] {
-            assert_eq!(file(folder, cluster, machine).load(), []);
+            assert_eq!(file(folder, cluster, machine).load(), None);
         }
-        file(folder, "prod", None).write(Vec::new).unwrap();
+        file(folder, "prod", None).write(|| Some(Vec::new())).unwrap();
+        assert_eq!(file(folder, "prod", None).load(), Some(Vec::new()));
+        file(folder, "prod", None).write(|| None).unwrap();
         assert!(!folder.join(MEMBERS).exists());
     }
 
@@ -237,7 +240,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = file(folder.path(), "prod", None);
         fs::write(file.file.path(), "{\"cluster\":").unwrap();
-        assert_eq!(file.load(), []);
+        assert_eq!(file.load(), None);
         file.write(members).unwrap();
         assert_eq!(file.load(), members());
         assert_eq!(

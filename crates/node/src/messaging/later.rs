@@ -46,6 +46,8 @@ pub struct Later<'a> {
     pub publisher: &'a str,
     /// Details of an earlier attempt, if the message may have been accepted before.
     pub attempt: Attempt<'a>,
+    /// How much of the node's capacity for delayed messages the publisher may use.
+    pub share: Share,
 }
 
 impl From<Due> for Later<'_> {
@@ -54,6 +56,7 @@ impl From<Due> for Later<'_> {
             due,
             publisher: "",
             attempt: Attempt::default(),
+            share: Share::All,
         }
     }
 }
@@ -171,26 +174,12 @@ impl Node {
         draft: &Draft,
         later: impl Into<Later<'a>>,
     ) -> Result<AcceptedLater, LaterError> {
-        self.publish_later_within(instance, draft, later.into(), Share::All)
-            .await
-    }
-
-    /// Like [`publish_later`](Self::publish_later), for a publisher that may use only a share of the node's capacity.
-    ///
-    /// # Errors
-    /// [`LaterError`]; the message is not published later.
-    pub async fn publish_later_within(
-        &self,
-        instance: Instance,
-        draft: &Draft,
-        later: Later<'_>,
-        share: Share,
-    ) -> Result<AcceptedLater, LaterError> {
         let Later {
             due,
             publisher,
             attempt,
-        } = later;
+            share,
+        } = later.into();
         let mut draft = canonical_draft(instance, draft).into_owned();
         let checked = draft.check(self.max_payload_bytes(instance));
         checked.map_err(PublishError::from)?;

@@ -21,18 +21,12 @@ impl Node {
     }
 
     /// Gives up a member that has stopped or is down, at all nodes: its copies of streams are replaced at once, nobody dials
-    /// it, and the alerts about it end. If it returns, it is a new member. Work that only the member had raises the alert
-    /// `work_lost`.
+    /// it, and the alerts about it end. If it returns, it is a new member. Returns the work that only the member had, which
+    /// raises the alert `work_lost`.
     ///
     /// # Errors
     /// [`ForgetError`]; nothing has changed.
-    pub async fn forget(&self, member: &NodeId) -> Result<(), ForgetError> {
-        self.forget_and_list(member).await.map(drop)
-    }
-
-    /// Like [`forget`](Self::forget), and returns the work that only the member had.
-    #[doc(hidden)]
-    pub async fn forget_and_list(&self, member: &NodeId) -> Result<Vec<Kept>, ForgetError> {
+    pub async fn forget(&self, member: &NodeId) -> Result<Vec<Kept>, ForgetError> {
         let mesh = self
             .mesh()
             .ok_or_else(|| ForgetError::Unknown { node: member.clone() })?;
@@ -40,15 +34,9 @@ impl Node {
         Ok(hooks::on_forgotten(self, member))
     }
 
-    /// [Forgets](Self::forget) all lasting members of this node's zone that are down, and returns their names. Members that
-    /// have stopped cleanly stay. To a node that is cut off, all others are down.
-    pub async fn forget_down(&self) -> Vec<NodeId> {
-        self.forget_down_and_list().await.into_keys().collect()
-    }
-
-    /// Like [`forget_down`](Self::forget_down), and returns the work that only each member had.
-    #[doc(hidden)]
-    pub async fn forget_down_and_list(&self) -> BTreeMap<NodeId, Vec<Kept>> {
+    /// [Forgets](Self::forget) all lasting members of this node's zone that are down. Returns these, each with the work that
+    /// only it had. Members that have stopped cleanly stay. To a node that is cut off, all others are down.
+    pub async fn forget_down(&self) -> BTreeMap<NodeId, Vec<Kept>> {
         let Some(mesh) = self.mesh() else {
             return BTreeMap::new();
         };
@@ -82,7 +70,7 @@ impl Node {
     }
 
     /// Announces that the whole mesh stops, so that no stream moves, and asks all other nodes to stop. The caller then
-    /// [stops](Self::shutdown) this node. Returns the nodes that go on running: those of an earlier release, and embedded
+    /// [stops](Self::shutdown) this node. Returns the nodes that go on running: those that do not answer, and embedded
     /// nodes whose programs do not await [`stop_requested`](Self::stop_requested).
     pub async fn stop_others(&self, back_within: Option<Duration>) -> Vec<NodeId> {
         match self.mesh() {

@@ -28,7 +28,7 @@ use self::questions::{Answer, Question};
 pub use self::update::Update;
 pub use self::view::Watcher;
 use self::views::Views;
-use crate::node::Node;
+use crate::internals::Internals;
 
 /// Changes are collected for this long, between nodes and for clients.
 const BATCH: Duration = Duration::from_millis(200);
@@ -80,11 +80,10 @@ pub enum Full {
     Watched,
 }
 
-impl Node {
+impl<'n> Internals<'n> {
     /// Who is in which room.
-    #[doc(hidden)]
-    pub fn presence(&self) -> &Presence {
-        &self.messaging().presence
+    pub fn presence(self) -> &'n Presence {
+        &self.node.messaging().presence
     }
 }
 

@@ -22,6 +22,7 @@ pub(crate) use self::elsewhere::Elsewhere;
 pub use self::elsewhere::{Searched, UnderWay};
 pub use self::waiting::PublishWaitingError;
 use crate::hooks;
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// A message that was published once.
@@ -56,7 +57,7 @@ impl Node {
     /// [`PublishError`]; nothing was published.
     pub fn publish(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
         match self.publish_attempt(instance, draft, Attempt::default()) {
-            Ok(seq) => Ok(self.id_of(instance, seq)),
+            Ok(seq) => Ok(self.internals().id_of(instance, seq)),
             Err(not_published) => not_published.into_id(),
         }
     }
@@ -81,8 +82,7 @@ impl Node {
     /// The publisher gives each message a key, as the header `idempotency-key` or in `attempt`, and repeats it. If this
     /// node has published a message on the same topic with the same key in the last two minutes, it publishes nothing
     /// and returns the id of that message. It remembers the keys of an instance on disk over a restart. Of up to
-    /// 262,144 keys in an instance, the oldest are forgotten first. For publishers that may also have tried at other
-    /// nodes, see [`search_elsewhere`](Self::search_elsewhere).
+    /// 262,144 keys in an instance, the oldest are forgotten first.
     ///
     /// # Errors
     /// [`PublishError`]; nothing was published now. [`PublishError::UnknownOutcome`] if `attempt` has the time when the
@@ -109,64 +109,12 @@ impl Node {
         })
     }
 
-    /// Like [`publish`](Self::publish), also if a message with the same idempotency key was published before.
-    #[doc(hidden)]
-    pub fn publish_always(&self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
-        let published = self.publish_by(instance, draft, None, Check::Now, |draft| {
-            Ok(self.broker().publish(instance, draft)?.seq)
-        });
-        self.published_once(instance, published)
-    }
-
     /// Publishes a message that was accepted earlier, whatever has happened to its event type since.
     pub(crate) fn publish_accepted(&self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
         let published = self.publish_by(instance, draft, Some(Attempt::default()), Check::Done, |draft| {
             self.broker().publish_once(instance, draft, Attempt::default())
         });
         self.published_once(instance, published)
-    }
-
-    /// Publishes a message for each payload, in this order, that otherwise is like `draft`, which must have no headers.
-    /// Returns their seqs, and why the last payload that was taken was refused, if it was.
-    ///
-    /// With small messages this takes far less time than a [`publish`](Self::publish) for each. But nothing else can be
-    /// published in the instance meanwhile, so pass a few dozen. Not all of them may be taken: call this again while
-    /// there are more. `payloads` must not use the node.
-    #[doc(hidden)]
-    pub fn publish_many<'a>(
-        &self,
-        instance: Instance,
-        draft: &mut Draft,
-        payloads: impl Iterator<Item = &'a [u8]>,
-    ) -> (Range<u64>, Result<(), PublishError>) {
-        self.publish_run(instance, draft, payloads, &mut Wakeups::default())
-    }
-
-    /// Like [`publish_many`](Self::publish_many), but readers may not be woken until `wakeups` is dropped.
-    #[doc(hidden)]
-    pub fn publish_run<'a>(
-        &self,
-        instance: Instance,
-        draft: &mut Draft,
-        mut payloads: impl Iterator<Item = &'a [u8]>,
-        wakeups: &mut Wakeups,
-    ) -> (Range<u64>, Result<(), PublishError>) {
-        self.event_types().name_version(instance, draft);
-        // Metrics, log entries, alerts and messages of event types are read here, too.
-        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging | Instance::Alerts)
-            || self.event_types().of(instance, draft).is_some();
-        if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
-            return self.broker().publish_many(instance, draft, payloads, wakeups);
-        }
-        let Some(payload) = payloads.next() else {
-            return (0..0, Ok(()));
-        };
-        draft.payload.clear();
-        draft.payload.extend_from_slice(payload);
-        match self.publish(instance, draft) {
-            Ok(id) => (id.seq..id.seq + 1, Ok(())),
-            Err(err) => (0..0, Err(err)),
-        }
     }
 
     /// Publishes a message by `publish`, with the steps before and after that are common to all ways of publishing.
@@ -182,7 +130,7 @@ impl Node {
         let mut draft = canonical_draft(instance, draft);
         // Before the event types and the log filters: a published message must not be reported as refused.
         if let Some(attempt) = attempt
-            && let Some(id) = self.published_before(instance, &draft, attempt)?
+            && let Some(id) = self.internals().published_before(instance, &draft, attempt)?
         {
             return Err(Box::new(NotPublished::Before(id)));
         }
@@ -218,7 +166,7 @@ impl Node {
     ) -> Result<PublishedOnce, PublishError> {
         match published {
             Ok(seq) => Ok(PublishedOnce {
-                id: self.id_of(instance, seq),
+                id: self.internals().id_of(instance, seq),
                 is_duplicate: false,
             }),
             Err(not_published) => not_published
@@ -226,14 +174,54 @@ impl Node {
                 .map(|id| PublishedOnce { id, is_duplicate: true }),
         }
     }
+}
+
+impl Internals<'_> {
+    /// Like [`publish`](Node::publish), also if a message with the same idempotency key was published before.
+    pub fn publish_always(self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
+        let published = self.node.publish_by(instance, draft, None, Check::Now, |draft| {
+            Ok(self.node.broker().publish(instance, draft)?.seq)
+        });
+        self.node.published_once(instance, published)
+    }
+
+    /// Publishes a message for each payload, in this order, that otherwise is like `draft`, which must have no headers.
+    /// Returns their seqs, and why the last payload that was taken was refused, if it was.
+    ///
+    /// With small messages this takes far less time than a [`publish`](Node::publish) for each. But nothing else can be
+    /// published in the instance meanwhile, so pass a few dozen. Not all of them may be taken: call this again while
+    /// there are more. `payloads` must not use the node. Readers may not be woken until `wakeups` is dropped.
+    pub fn publish_many<'a>(
+        self,
+        instance: Instance,
+        draft: &mut Draft,
+        mut payloads: impl Iterator<Item = &'a [u8]>,
+        wakeups: &mut Wakeups,
+    ) -> (Range<u64>, Result<(), PublishError>) {
+        self.node.event_types().name_version(instance, draft);
+        // Metrics, log entries, alerts and messages of event types are read here, too.
+        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging | Instance::Alerts)
+            || self.node.event_types().of(instance, draft).is_some();
+        if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
+            return self.node.broker().publish_many(instance, draft, payloads, wakeups);
+        }
+        let Some(payload) = payloads.next() else {
+            return (0..0, Ok(()));
+        };
+        draft.payload.clear();
+        draft.payload.extend_from_slice(payload);
+        match self.node.publish(instance, draft) {
+            Ok(id) => (id.seq..id.seq + 1, Ok(())),
+            Err(err) => (0..0, Err(err)),
+        }
+    }
 
     /// The id of a message that this node has published in its present epoch.
-    #[doc(hidden)]
-    pub fn id_of(&self, instance: Instance, seq: u64) -> MessageId {
+    pub fn id_of(self, instance: Instance, seq: u64) -> MessageId {
         MessageId {
             instance,
-            node: self.id().clone(),
-            epoch: self.epoch(),
+            node: self.node.id().clone(),
+            epoch: self.node.epoch(),
             seq,
         }
     }
@@ -241,9 +229,9 @@ impl Node {
     /// The message that an earlier attempt has published, if this node remembers one with the same key.
     ///
     /// # Errors
-    /// [`PublishError::UnknownOutcome`], as by [`publish_once`](Self::publish_once).
+    /// [`PublishError::UnknownOutcome`], as by [`publish_once`](Node::publish_once).
     pub fn published_before(
-        &self,
+        self,
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
@@ -254,29 +242,31 @@ impl Node {
         }
         let topic = canonical_topic(instance, &draft.topic);
         let attempt = Attempt { key, ..attempt };
-        self.broker().published_before(instance, topic.as_str(), attempt)
+        self.node.broker().published_before(instance, topic.as_str(), attempt)
     }
 
     /// Seq of the newest message that this node has published in an instance; 0 before the first one.
-    pub fn newest_seq(&self, instance: Instance) -> u64 {
-        self.broker().head(instance)
+    pub fn newest_seq(self, instance: Instance) -> u64 {
+        self.node.broker().head(instance)
     }
 
-    /// Like [`publish_once`](Self::publish_once), but only if this node has published nothing on the topic after the
-    /// message with the seq `newest_seen`: the [newest](Self::newest_seq) before the publisher has read the messages on
+    /// Like [`publish_once`](Node::publish_once), but only if this node has published nothing on the topic after the
+    /// message with the seq `newest_seen`: the [newest](Internals::newest_seq) before the publisher has read the messages on
     /// the topic.
     ///
     /// # Errors
     /// [`PublishError::Overtaken`] if there is such a message; otherwise as above.
     pub fn publish_after(
-        &self,
+        self,
         instance: Instance,
         draft: &Draft,
         newest_seen: u64,
     ) -> Result<PublishedOnce, PublishError> {
-        let published = self.publish_by(instance, draft, Some(Attempt::default()), Check::Now, |draft| {
-            self.broker().publish_after(instance, draft, newest_seen)
-        });
-        self.published_once(instance, published)
+        let published = self
+            .node
+            .publish_by(instance, draft, Some(Attempt::default()), Check::Now, |draft| {
+                self.node.broker().publish_after(instance, draft, newest_seen)
+            });
+        self.node.published_once(instance, published)
     }
 }

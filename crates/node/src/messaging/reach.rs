@@ -7,6 +7,7 @@ use bellwether_message::views::LiveReport;
 use bellwether_message::{Instance, NodeId, Pattern, SubscriptionScope};
 use tokio::sync::watch;
 
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// The nodes that a subscription reaches at one moment.
@@ -43,7 +44,7 @@ impl Node {
             subscription.instance(),
             subscription.patterns().to_vec(),
         );
-        let (node, unreached, mut changes) = (self.clone(), before.unreached.clone(), self.watch_reach());
+        let (node, unreached, mut changes) = (self.clone(), before.unreached.clone(), self.internals().watch_reach());
         async move {
             loop {
                 let reach = node.reach_of(scope, instance, &patterns);
@@ -58,19 +59,13 @@ impl Node {
     }
 
     fn reach_of(&self, scope: SubscriptionScope, instance: Instance, patterns: &[Pattern]) -> Reach {
-        let known = self.known_nodes(scope);
+        let known = self.internals().known_nodes(scope);
         Reach {
             report: known.report(instance, patterns),
             known: known.count(),
             unreached: known.unreached.into_iter().collect(),
             is_cut_off: self.is_cut_off(),
         }
-    }
-
-    /// The nodes that this node knows in a scope now, for the reports of several subscriptions.
-    #[doc(hidden)]
-    pub fn known_nodes(&self, scope: SubscriptionScope) -> KnownNodes {
-        KnownNodes::of(self.mesh().map(|mesh| mesh.in_scope(scope)))
     }
 
     /// Whether this node knows other nodes, and reaches none of them. Silence then does not mean that nothing happens.
@@ -80,7 +75,7 @@ impl Node {
 
     /// Waits until [`is_cut_off`](Self::is_cut_off) is no longer `before`, and returns it. Cancel safe.
     pub async fn cut_off_changed(&self, before: bool) -> bool {
-        let mut changes = self.watch_reach();
+        let mut changes = self.internals().watch_reach();
         while self.is_cut_off() == before {
             if changes.changed().await.is_err() {
                 return std::future::pending().await;
@@ -88,11 +83,17 @@ impl Node {
         }
         !before
     }
+}
+
+impl Internals<'_> {
+    /// The nodes that this node knows in a scope now, for the reports of several subscriptions.
+    pub fn known_nodes(self, scope: SubscriptionScope) -> KnownNodes {
+        KnownNodes::of(self.node.mesh().map(|mesh| mesh.in_scope(scope)))
+    }
 
     /// Notified when the reach of subscriptions may have changed much. Closed if this node has no mesh.
-    #[doc(hidden)]
-    pub fn watch_reach(&self) -> watch::Receiver<()> {
-        self.mesh().map_or_else(|| watch::channel(()).1, Mesh::watch_reach)
+    pub fn watch_reach(self) -> watch::Receiver<()> {
+        self.node.mesh().map_or_else(|| watch::channel(()).1, Mesh::watch_reach)
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 
-use bellwether_mesh::{Mesh, SeedStatus};
+use bellwether_mesh::{Mesh, SeedStatus, UPGRADE_STEP};
 use bellwether_message::{NodeId, ZoneName};
 use serde::Serialize;
 
 use crate::hooks;
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// Maximum number of remembered members that the reason for waiting names.
@@ -43,7 +44,7 @@ pub struct Readiness {
 impl Node {
     /// Whether the node is ready to serve, and if not, the reason.
     pub fn readiness(&self) -> Readiness {
-        let waiting_for = match self.address_problem() {
+        let waiting_for = match self.internals().address_problem() {
             Some(problem) => format!("an address: {problem}"),
             None if self
                 .mesh()
@@ -65,15 +66,13 @@ impl Node {
                 "the first join: this node is its own seed, and gives running members five seconds to find it"
                     .to_owned()
             }
+            None if self.mesh().is_some_and(Mesh::is_alone_among_too_old) => {
+                format!("the first join: the other nodes run a release before 0.9.0; {UPGRADE_STEP}")
+            }
             None => first_join(&self.seeds(), &self.missing_members()),
         };
         let ready = waiting_for.is_empty();
         Readiness { ready, waiting_for }
-    }
-
-    /// Why other hosts cannot reach this node, if its own host shows that: such as an address that is gone.
-    pub fn address_problem(&self) -> Option<String> {
-        Some(self.mesh()?.address_problem()?.to_string())
     }
 
     /// The members that this node remembers and looks for. It dials them beside its seeds, ever more rarely.
@@ -88,6 +87,13 @@ impl Node {
                 .map(|problem| problem.text),
         });
         described.collect()
+    }
+}
+
+impl Internals<'_> {
+    /// Why other hosts cannot reach this node, if its own host shows that: such as an address that is gone.
+    pub fn address_problem(self) -> Option<String> {
+        Some(self.node.mesh()?.address_problem()?.to_string())
     }
 }
 

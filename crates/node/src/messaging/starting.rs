@@ -70,12 +70,14 @@ impl Messaging {
         if let Some(ring) = ring {
             let mut settings = mesh_settings(config, ring);
             (settings.work_streams, settings.copies, settings.history) = (Some(work_streams), copies, history.clone());
-            settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
+            let remembered = members_file.as_ref().and_then(|file| file.load());
             settings.notices = NoticeFiles {
                 disk: disk.clone(),
                 folder: StateFolder::notices(&data_dir),
                 are_stored: members_file.is_some() && was_writable,
+                are_own: remembered.is_some(),
             };
+            settings.known_members = remembered.unwrap_or_default();
             mesh = Some(Mesh::start(settings, broker.clone(), supervisor.clone(), host.sockets).await?);
         }
         feeds.start(&supervisor)?;

@@ -19,7 +19,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::hooks;
-use crate::node::{Node, StartError};
+use crate::internals::Internals;
+use crate::node::StartError;
 
 /// Maximum size in bytes of the messages whose idempotency keys are read when a node starts; up to one file more is
 /// read. Reading them delays the start.
@@ -328,12 +329,10 @@ fn open_kept(disk: &Arc<dyn Disk>, data_dir: &Path, broker: &Broker) -> Vec<(Ins
     logs
 }
 
-/// # Messages on disk
-impl Node {
-    /// The disk of the [data directory](Self::data_dir), for the parts of a program that keep a state there.
-    #[doc(hidden)]
-    pub fn disk(&self) -> &Arc<dyn Disk> {
-        &self.feeds().disk
+impl<'n> Internals<'n> {
+    /// The disk of the [data directory](Node::data_dir), for the parts of a program that keep a state there.
+    pub fn disk(self) -> &'n Arc<dyn Disk> {
+        &self.node.feeds().disk
     }
 
     /// Keeps the messages of an instance on disk from now on, also after a restart, as if it were configured with
@@ -341,14 +340,14 @@ impl Node {
     ///
     /// # Errors
     /// [`KeepError`]; the instance is kept as before.
-    pub async fn keep_on_disk(&self, instance: Instance) -> Result<(), KeepError> {
-        if self.is_on_disk(instance) {
+    pub async fn keep_on_disk(self, instance: Instance) -> Result<(), KeepError> {
+        if self.node.is_on_disk(instance) {
             return Ok(());
         }
-        let node = self.clone();
+        let node = self.node.clone();
         let adding = move || node.feeds().add(instance, node.broker(), node.supervisor());
-        bellwether_mesh::on_disk(self.feeds().disk(), adding).await?;
-        hooks::on_kept_on_disk(self, instance);
+        bellwether_mesh::on_disk(self.node.feeds().disk(), adding).await?;
+        hooks::on_kept_on_disk(self.node, instance);
         Ok(())
     }
 }

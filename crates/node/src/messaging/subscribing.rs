@@ -11,12 +11,13 @@ use bellwether_message::user_share::{for_user, is_ordinary};
 use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
+use crate::internals::Internals;
 use crate::messaging::reach::KnownNodes;
 use crate::messaging::selection::{SearchSelection, SubscribeOptions, select};
+use crate::node::Node;
 
 /// Prefix of the topics that nodes use among themselves.
 const RESERVED: &str = "$bw:";
-use crate::node::Node;
 
 /// # Subscribe
 impl Node {
@@ -39,35 +40,6 @@ impl Node {
         patterns: impl IntoIterator<Item = Pattern>,
     ) -> Result<(Subscription, LiveReport), SubscribeError> {
         self.subscribe_from(instance, patterns, ReplayFrom::Live).await
-    }
-
-    /// Subscribes like [`subscribe`](Self::subscribe), but without waiting for other nodes: the subscription is live on
-    /// this node at once. [`became_live`](Self::became_live) waits for the others.
-    ///
-    /// # Errors
-    /// [`SubscribeError`].
-    pub fn subscribe_at_once(
-        &self,
-        instance: Instance,
-        patterns: impl IntoIterator<Item = Pattern>,
-    ) -> Result<Subscription, SubscribeError> {
-        self.subscribe_client_at_once(instance, patterns, None)
-    }
-
-    /// Subscribes like [`subscribe_at_once`](Self::subscribe_at_once), for this client of a listener.
-    ///
-    /// # Errors
-    /// [`SubscribeError`].
-    #[doc(hidden)]
-    pub fn subscribe_client_at_once(
-        &self,
-        instance: Instance,
-        patterns: impl IntoIterator<Item = Pattern>,
-        client: Option<Arc<ClientInfo>>,
-    ) -> Result<Subscription, SubscribeError> {
-        let (patterns, selection) = select(instance, patterns, None);
-        let subscription = Subscription::from(self.broker_for(client).subscribe(instance, patterns)?);
-        Ok(subscription.selected_by(selection).observed_by(self.spans().observer()))
     }
 
     /// Subscribes like [`subscribe`](Self::subscribe), and first replays messages that the nodes still keep.
@@ -104,66 +76,14 @@ impl Node {
     ) -> Result<(Subscription, LiveReport), SubscribeError> {
         let scope = options.scope;
         let subscription = self
+            .internals()
             .subscribe_without_report(instance, patterns, options, None, None)
             .await?;
-        let report = self.known_nodes(scope).report(instance, subscription.patterns());
+        let report = self
+            .internals()
+            .known_nodes(scope)
+            .report(instance, subscription.patterns());
         Ok((subscription, report))
-    }
-
-    /// Subscribes like [`subscribe_with`](Self::subscribe_with), for a caller that makes one report for several
-    /// subscriptions. With a `search`, it delivers only the matches that its client may receive.
-    ///
-    /// # Errors
-    /// [`SubscribeError`]; a queue group cannot be replayed.
-    #[doc(hidden)]
-    pub async fn subscribe_without_report(
-        &self,
-        instance: Instance,
-        patterns: impl IntoIterator<Item = Pattern>,
-        SubscribeOptions {
-            from,
-            severity,
-            scope,
-            client,
-            reads_history,
-            answers_at_once,
-        }: SubscribeOptions,
-        search: Option<(Search, Caller)>,
-        user: Option<UserShare>,
-    ) -> Result<Subscription, SubscribeError> {
-        let (patterns, mut selection) = select(instance, patterns, severity);
-        if let Some((mut search, caller)) = search {
-            search.query.severity = severity.map(|severity| severity.to_string()).unwrap_or_default();
-            let further = selection.take();
-            selection = Some(Arc::new(SearchSelection {
-                search,
-                caller,
-                further,
-            }));
-        }
-        let broker = self
-            .broker_for(client)
-            .for_user(user)
-            .in_scope(scope)
-            .answering_at_once(answers_at_once);
-        let broker = broker.reading_history(reads_history && self.reads_history(instance));
-        let (mesh, supervisor) = (self.mesh(), self.supervisor());
-        let subscription =
-            bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
-        Ok(subscription.observed_by(self.spans().observer()))
-    }
-
-    /// The number of this node's patterns up to which an application's user gets more. `held` includes those that it asks for.
-    ///
-    /// All nodes of a zone share the smaller limit of its relays. The sum of their patterns counts many twice, so only users that are
-    /// not ordinary are held to it.
-    #[doc(hidden)]
-    pub fn max_patterns_for_user(&self, held: usize) -> usize {
-        match self.mesh().filter(|mesh| mesh.zone().is_some()) {
-            None => for_user(MAX_PATTERNS, held),
-            Some(_) if is_ordinary(MAX_TAPPED_PATTERNS, held) => for_user(MAX_TAPPED_PATTERNS, held),
-            Some(mesh) => for_user(MAX_TAPPED_PATTERNS, held).saturating_sub(mesh.patterns_of_peers()),
-        }
     }
 
     /// The broker for a subscription of a program that begins now.
@@ -172,35 +92,6 @@ impl Node {
         match self.mesh() {
             Some(mesh) => broker.catching_up(mesh.uptime()),
             None => broker,
-        }
-    }
-
-    /// Waits until this node has joined the mesh and every known node has confirmed the subscription. The future does
-    /// not borrow the subscription. Cancel safe.
-    pub fn became_live(&self, subscription: &Subscription) -> impl Future<Output = LiveReport> + Send + use<> {
-        let (instance, patterns) = (subscription.instance(), subscription.patterns().to_vec());
-        let mesh = self.mesh().map(|mesh| mesh.in_scope(subscription.scope()));
-        let answering = subscription.answering();
-        async move {
-            if let Some(mesh) = &mesh {
-                mesh.joined().await;
-                mesh.confirmed(instance, &patterns).await;
-            }
-            drop(answering);
-            KnownNodes::of(mesh).report(instance, &patterns)
-        }
-    }
-
-    /// Takes a subscription out of its queue group, so that the others of the group get all later messages. It still
-    /// receives messages that were on their way; once the future is ready, these have arrived. The future does not
-    /// borrow the subscription. Cancel safe.
-    pub fn leave_queue_group(&self, subscription: &Subscription) -> impl Future<Output = ()> + Send + use<> {
-        subscription.leave_queue_group();
-        let left = self.mesh().map(|mesh| mesh.left_queue_groups(subscription.instance()));
-        async move {
-            if let Some(left) = left {
-                left.await;
-            }
         }
     }
 
@@ -254,30 +145,6 @@ impl Node {
         local
     }
 
-    /// The patterns of all subscriptions of the mesh in an instance, as far as this node knows them. It takes long if there
-    /// are many.
-    #[doc(hidden)]
-    pub fn subscribed_patterns(&self, instance: Instance) -> Vec<Pattern> {
-        let own = self
-            .broker()
-            .subscriptions(instance)
-            .into_iter()
-            .map(|info| info.patterns);
-        let peers = self.mesh().into_iter().flat_map(|mesh| mesh.interest(instance));
-        own.chain(peers.map(|(_, patterns)| patterns)).flatten().collect()
-    }
-
-    /// Whether a subscription of the mesh matches a topic by a pattern that `is_meant` accepts. Patterns that do not match
-    /// cost nothing.
-    #[doc(hidden)]
-    pub fn has_pattern_for(&self, instance: Instance, topic: &Topic, is_meant: &dyn Fn(&Pattern) -> bool) -> bool {
-        let topic = topic.as_str();
-        self.broker().has_pattern_for(instance, topic, is_meant)
-            || self
-                .mesh()
-                .is_some_and(|mesh| mesh.has_pattern_for(instance, topic, is_meant))
-    }
-
     /// Whether any subscription of the mesh matches `topic` now. Also true while the interest of a living member is
     /// still unknown, so that `false` means that there is no subscriber. Only subscribers in other zones may be missed,
     /// while their relay changes.
@@ -288,5 +155,137 @@ impl Node {
         };
         self.broker().is_wanted(instance, topic.as_str())
             || self.mesh().is_some_and(|mesh| mesh.may_want(instance, topic.as_str()))
+    }
+}
+
+impl Internals<'_> {
+    /// Subscribes like [`subscribe`](Node::subscribe), but without waiting for other nodes: the subscription is live on
+    /// this node at once. [`became_live`](Internals::became_live) waits for the others. `client` is the client of a listener for
+    /// which it subscribes.
+    ///
+    /// # Errors
+    /// [`SubscribeError`].
+    pub fn subscribe_at_once(
+        self,
+        instance: Instance,
+        patterns: impl IntoIterator<Item = Pattern>,
+        client: Option<Arc<ClientInfo>>,
+    ) -> Result<Subscription, SubscribeError> {
+        let (patterns, selection) = select(instance, patterns, None);
+        let subscription = Subscription::from(self.node.broker_for(client).subscribe(instance, patterns)?);
+        Ok(subscription
+            .selected_by(selection)
+            .observed_by(self.node.spans().observer()))
+    }
+
+    /// Subscribes like [`subscribe_with`](Node::subscribe_with), for a caller that makes one report for several
+    /// subscriptions. With a `search`, it delivers only the matches that its client may receive.
+    ///
+    /// # Errors
+    /// [`SubscribeError`]; a queue group cannot be replayed.
+    pub async fn subscribe_without_report(
+        self,
+        instance: Instance,
+        patterns: impl IntoIterator<Item = Pattern>,
+        SubscribeOptions {
+            from,
+            severity,
+            scope,
+            client,
+            reads_history,
+            answers_at_once,
+        }: SubscribeOptions,
+        search: Option<(Search, Caller)>,
+        user: Option<UserShare>,
+    ) -> Result<Subscription, SubscribeError> {
+        let (patterns, mut selection) = select(instance, patterns, severity);
+        if let Some((mut search, caller)) = search {
+            search.query.severity = severity.map(|severity| severity.to_string()).unwrap_or_default();
+            let further = selection.take();
+            selection = Some(Arc::new(SearchSelection {
+                search,
+                caller,
+                further,
+            }));
+        }
+        let broker = self
+            .node
+            .broker_for(client)
+            .for_user(user)
+            .in_scope(scope)
+            .answering_at_once(answers_at_once);
+        let broker = broker.reading_history(reads_history && self.node.reads_history(instance));
+        let (mesh, supervisor) = (self.node.mesh(), self.node.supervisor());
+        let subscription =
+            bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
+        Ok(subscription.observed_by(self.node.spans().observer()))
+    }
+
+    /// The number of this node's patterns up to which an application's user gets more. `held` includes those that it asks for.
+    ///
+    /// All nodes of a zone share the smaller limit of its relays. The sum of their patterns counts many twice, so only users that are
+    /// not ordinary are held to it.
+    pub fn max_patterns_for_user(self, held: usize) -> usize {
+        match self.node.mesh().filter(|mesh| mesh.zone().is_some()) {
+            None => for_user(MAX_PATTERNS, held),
+            Some(_) if is_ordinary(MAX_TAPPED_PATTERNS, held) => for_user(MAX_TAPPED_PATTERNS, held),
+            Some(mesh) => for_user(MAX_TAPPED_PATTERNS, held).saturating_sub(mesh.patterns_of_peers()),
+        }
+    }
+
+    /// Waits until this node has joined the mesh and every known node has confirmed the subscription. The future does
+    /// not borrow the subscription. Cancel safe.
+    pub fn became_live(self, subscription: &Subscription) -> impl Future<Output = LiveReport> + Send + use<> {
+        let (instance, patterns) = (subscription.instance(), subscription.patterns().to_vec());
+        let mesh = self.node.mesh().map(|mesh| mesh.in_scope(subscription.scope()));
+        let answering = subscription.answering();
+        async move {
+            if let Some(mesh) = &mesh {
+                mesh.joined().await;
+                mesh.confirmed(instance, &patterns).await;
+            }
+            drop(answering);
+            KnownNodes::of(mesh).report(instance, &patterns)
+        }
+    }
+
+    /// Takes a subscription out of its queue group, so that the others of the group get all later messages. It still
+    /// receives messages that were on their way; once the future is ready, these have arrived. The future does not
+    /// borrow the subscription. Cancel safe.
+    pub fn leave_queue_group(self, subscription: &Subscription) -> impl Future<Output = ()> + Send + use<> {
+        subscription.leave_queue_group();
+        let left = self
+            .node
+            .mesh()
+            .map(|mesh| mesh.left_queue_groups(subscription.instance()));
+        async move {
+            if let Some(left) = left {
+                left.await;
+            }
+        }
+    }
+
+    /// The patterns of all subscriptions of the mesh in an instance, as far as this node knows them. It takes long if there
+    /// are many.
+    pub fn subscribed_patterns(self, instance: Instance) -> Vec<Pattern> {
+        let own = self
+            .node
+            .broker()
+            .subscriptions(instance)
+            .into_iter()
+            .map(|info| info.patterns);
+        let peers = self.node.mesh().into_iter().flat_map(|mesh| mesh.interest(instance));
+        own.chain(peers.map(|(_, patterns)| patterns)).flatten().collect()
+    }
+
+    /// Whether a subscription of the mesh matches a topic by a pattern that `is_meant` accepts. Patterns that do not match
+    /// cost nothing.
+    pub fn has_pattern_for(self, instance: Instance, topic: &Topic, is_meant: &dyn Fn(&Pattern) -> bool) -> bool {
+        let topic = topic.as_str();
+        self.node.broker().has_pattern_for(instance, topic, is_meant)
+            || self
+                .node
+                .mesh()
+                .is_some_and(|mesh| mesh.has_pattern_for(instance, topic, is_meant))
     }
 }

@@ -94,7 +94,9 @@ pub(crate) async fn run(node: Node, mut requests: Requests) {
 
 fn subscribe(node: &Node) -> Option<Subscription> {
     let pattern = Pattern::new(&format!("{FEED_HEADS}:+")).ok()?;
-    node.subscribe_at_once(Instance::Security, [pattern]).ok()
+    node.internals()
+        .subscribe_at_once(Instance::Security, [pattern], None)
+        .ok()
 }
 
 /// The heads that a node has published and received.

@@ -10,6 +10,7 @@ use bellwether_problems::{Kind, Problem};
 use bellwether_reporting::usable_memory;
 use serde_json::json;
 
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// The default budget is this part of the memory that the node may use, up to [`MAX_DEFAULT_BYTES`].
@@ -38,21 +39,6 @@ impl Budget {
 }
 
 impl Node {
-    /// The budget for all that the node holds for its clients.
-    #[doc(hidden)]
-    pub fn client_memory(&self) -> &Arc<ClientMemory> {
-        self.broker().client_memory()
-    }
-
-    /// The number of connections for which the node has memory: what the budget and the node itself leave, but at least two
-    /// fifths of all.
-    #[doc(hidden)]
-    pub fn max_connections(&self) -> usize {
-        let others = OWN_BYTES + self.client_memory().limit() as u64;
-        let of_connections = |all: u64| all.saturating_sub(others).max(all / 5 * 2);
-        usable_memory().map_or(usize::MAX, |all| to_usize(of_connections(all) / CONNECTION_BYTES))
-    }
-
     pub(crate) fn set_client_memory(&self, config: &Config) {
         self.monitoring().budget.lock().configured = config.client_memory_bytes;
         self.follow_usable_memory();
@@ -61,8 +47,23 @@ impl Node {
     fn follow_usable_memory(&self) {
         let (usable, mut budget) = (usable_memory(), self.monitoring().budget.lock());
         if let Some(bytes) = budget.resize(usable) {
-            self.client_memory().set_limit(to_usize(bytes));
+            self.internals().client_memory().set_limit(to_usize(bytes));
         }
+    }
+}
+
+impl<'n> Internals<'n> {
+    /// The budget for all that the node holds for its clients.
+    pub fn client_memory(self) -> &'n Arc<ClientMemory> {
+        self.node.broker().client_memory()
+    }
+
+    /// The number of connections for which the node has memory: what the budget and the node itself leave, but at least two
+    /// fifths of all.
+    pub fn max_connections(self) -> usize {
+        let others = OWN_BYTES + self.client_memory().limit() as u64;
+        let of_connections = |all: u64| all.saturating_sub(others).max(all / 5 * 2);
+        usable_memory().map_or(usize::MAX, |all| to_usize(of_connections(all) / CONNECTION_BYTES))
     }
 }
 
@@ -83,7 +84,7 @@ impl Shortage {
     /// Call it about once a second. It also adapts the budget to a changed limit of memory.
     pub(super) fn check(&mut self, node: &Node) {
         node.follow_usable_memory();
-        let (memory, own, now) = (node.client_memory(), node.id(), node.uptime());
+        let (memory, own, now) = (node.internals().client_memory(), node.id(), node.uptime());
         let totals = [&memory.refused, &memory.closed, &memory.lost].map(|total| total.value());
         if std::mem::replace(&mut self.totals, totals) != totals {
             self.grown_at = now;
@@ -103,7 +104,9 @@ impl Shortage {
             let words = format!("{own} has no room for all its clients: it {words}");
             Problem::new(Kind::ClientsLimited, own, words).context(json!({"node": own}))
         });
-        node.keeper().report(Kind::ClientsLimited, problem, |_| is_quiet);
+        node.reporting()
+            .keeper()
+            .report(Kind::ClientsLimited, problem, |_| is_quiet);
     }
 }
 

@@ -10,6 +10,7 @@ use bellwether_streams::StreamName;
 use serde_json::json;
 
 use super::clients::Shortage;
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// Time between two checks.
@@ -22,25 +23,12 @@ const SLOWNESS_FOUND_WITHIN: Duration = Duration::from_secs(30);
 const NAMED_STREAMS: usize = 5;
 
 impl Node {
-    /// What is wrong with the disk that has the data directory.
-    ///
-    /// A node whose data directory was never writable runs from memory, which its instances show. That is no trouble of its
-    /// disk, unless streams count on it.
-    #[doc(hidden)]
-    pub fn disk_trouble(&self) -> Option<DiskTrouble> {
-        let keeps_streams = || {
-            let mut all = self.streams().list().into_iter();
-            all.any(|stream| stream.home == *self.id() || stream.holders.contains(self.id()))
-        };
-        self.messaging()
-            .disk_health
-            .trouble()
-            .filter(|_| self.messaging().was_writable || keeps_streams())
-    }
-
     /// What is wrong with the disk, in a few words that begin with "its disk".
     pub(crate) fn disk_problem(&self) -> Option<String> {
-        Some(format!("its disk {}", self.disk_words(self.disk_trouble())?))
+        Some(format!(
+            "its disk {}",
+            self.disk_words(self.internals().disk_trouble())?
+        ))
     }
 
     /// Continues a sentence that begins with "the disk".
@@ -68,10 +56,28 @@ impl Node {
     }
 }
 
+impl Internals<'_> {
+    /// What is wrong with the disk that has the data directory.
+    ///
+    /// A node whose data directory was never writable runs from memory, which its instances show. That is no trouble of its
+    /// disk, unless streams count on it.
+    pub fn disk_trouble(self) -> Option<DiskTrouble> {
+        let keeps_streams = || {
+            let mut all = self.node.streams().list().into_iter();
+            all.any(|stream| stream.home == *self.node.id() || stream.holders.contains(self.node.id()))
+        };
+        self.node
+            .messaging()
+            .disk_health
+            .trouble()
+            .filter(|_| self.node.messaging().was_writable || keeps_streams())
+    }
+}
+
 /// Raises and ends the alerts, for as long as the node runs.
 pub(crate) async fn report(node: &Node) {
     report_unwritable(node);
-    let (mut alerts, mut ticks) = (DiskAlerts::default(), node.interval(PERIOD));
+    let (mut alerts, mut ticks) = (DiskAlerts::default(), node.reporting().interval(PERIOD));
     let mut shortage = Shortage::default();
     loop {
         ticks.tick().await;
@@ -80,7 +86,7 @@ pub(crate) async fn report(node: &Node) {
         alerts.check_history(node);
         // The previous epoch may not have stored these alerts, so this node may hear of them only after its start.
         for kind in [Kind::DataDirUnwritable, Kind::FormerName] {
-            node.keeper().end_where(kind, |_| true);
+            node.reporting().keeper().end_where(kind, |_| true);
         }
     }
 }
@@ -95,8 +101,11 @@ fn report_unwritable(node: &Node) {
     let context = json!({"node": own, "instances": instances, "remedy": Kind::DataDirUnwritable.row().remedy});
     let problem = |words| Problem::new(Kind::DataDirUnwritable, own, words).context(context);
     match instances.join(", ").as_str() {
-        "" => node.keeper().end(problem(format!("{own} stores all that it should"))),
-        named => node.keeper().hold(problem(format!(
+        "" => node
+            .reporting()
+            .keeper()
+            .end(problem(format!("{own} stores all that it should"))),
+        named => node.reporting().keeper().hold(problem(format!(
             "{own} cannot write its data directory, and keeps {named} only in memory"
         ))),
     }
@@ -114,7 +123,7 @@ struct DiskAlerts {
 
 impl DiskAlerts {
     fn check(&mut self, node: &Node) {
-        let (own, trouble) = (node.id(), node.disk_trouble());
+        let (own, trouble) = (node.id(), node.internals().disk_trouble());
         let stops_writes = trouble.as_ref().is_some_and(DiskTrouble::stops_writes);
         self.failures = if stops_writes {
             self.failures.saturating_add(1)
@@ -142,12 +151,13 @@ impl DiskAlerts {
             .trouble()
             .is_none_or(|trouble| !trouble.stops_writes());
         self.has_failed |= !works;
-        node.keeper().report(Kind::DiskFailing, failing, |alert| {
+        node.reporting().keeper().report(Kind::DiskFailing, failing, |alert| {
             works && (alert.is_of_this_epoch || node.messaging().was_writable || self.has_failed)
         });
         let slow = is_slow.then(|| problem(Kind::DiskSlow, format!("the disk of {own} {words}")));
         let has_measured = node.uptime() >= SLOWNESS_FOUND_WITHIN;
-        node.keeper()
+        node.reporting()
+            .keeper()
             .report(Kind::DiskSlow, slow, |alert| alert.is_of_this_epoch || has_measured);
     }
 
@@ -159,7 +169,9 @@ impl DiskAlerts {
             .lacks_room_since
             .is_some_and(|since| now >= since + kind.row().delay);
         let has_room = node.history().is_none_or(|history| history.has_room() == Some(true));
-        node.keeper().report(kind, problem.filter(|_| lasts), |_| has_room);
+        node.reporting()
+            .keeper()
+            .report(kind, problem.filter(|_| lasts), |_| has_room);
     }
 
     /// The streams of this node that refuse appends, and that no other voter takes.

@@ -129,7 +129,7 @@ async fn is_answered(node: &Node, mesh: &Mesh, seen: &[WatchedMember]) -> bool {
         return !mesh.is_cut_off();
     }
     let mut asked = mesh.ask_all(&PROBE, others, &Raw::default());
-    // Early releases do not know the question.
+    // A node that is starting refuses the question, which also shows that it is reached.
     asked.next().await.is_some() || asked.all().await.1.values().any(|why| *why == NoAnswer::Refused)
 }
 

@@ -31,7 +31,7 @@ impl Node {
 
     /// The problems of this node that the fields of its snapshot do not show.
     pub(crate) fn own_problems(&self, snapshot: &Snapshot, drops: &Drops) -> Vec<OwnProblem> {
-        let (id, trouble) = (self.id(), self.disk_trouble());
+        let (id, trouble) = (self.id(), self.internals().disk_trouble());
         let mut found = own::files(id, &self.instances());
         let is_only_slow = trouble
             .as_ref()
@@ -69,7 +69,7 @@ impl Node {
         expected.retain(|member| !self.mesh().is_some_and(|mesh| mesh.is_excused(member)));
         let mut found = problems(&expected, &of_disk, &alerts);
         if let Some(of_writes) = of_writes {
-            // It comes first, so that it is never left out. `doctor` of earlier releases looks for it.
+            // It comes first, so that it is never left out.
             let own = found.entry(self.id().clone()).or_default();
             own.insert(0, of_writes.chars().take(MAX_CHARS).collect());
             own.truncate(MAX_PROBLEMS);
@@ -127,11 +127,12 @@ pub(crate) fn report_former_names(node: &Node) {
     for former in &names {
         // The alert that this node has raised under that name: no other node would end it.
         let over = Problem::new(Kind::FormerName, former, format!("{former} is now called {own}"));
-        node.keeper().end(over);
+        node.reporting().keeper().end(over);
     }
     let problem = |words| Problem::new(Kind::FormerName, own, words).context(json!({"former_names": names}));
     if names.is_empty() {
         return node
+            .reporting()
             .keeper()
             .end(problem(format!("{own} has no data of a former name")));
     }
@@ -140,7 +141,8 @@ pub(crate) fn report_former_names(node: &Node) {
         names.join(", ")
     );
     // The node looks only at its start, so it would not know if a person has deleted that data.
-    node.keeper()
+    node.reporting()
+        .keeper()
         .hold(problem(words).observed_at(node.broker().timestamp()));
 }
 

@@ -1,13 +1,11 @@
 //! The methods of a node for its reports. The crate `bellwether_reporting` does the work.
 
-use std::ops::Deref;
-
 use bellwether_catalogue::field::Object;
 use bellwether_catalogue::topics::StoreSubscription;
 use bellwether_catalogue::{Message, MessageType, Stamp};
 use bellwether_config::HealthMonitoring;
 use bellwether_mesh::MemberState;
-use bellwether_message::{Draft, MessageId, Topic};
+use bellwether_message::{MessageId, Topic};
 use bellwether_reporting::ReportingNode;
 use bellwether_reporting::alerts::Alerts;
 use bellwether_reporting::emitters::{EmitterSettings, PoolInfo};
@@ -27,10 +25,8 @@ const NODE_TYPE: &str = "bellwether_node";
 
 /// Lets `EmitterPool::start` and `LogBridge::attach` take a `&Node`.
 #[doc(hidden)]
-impl Deref for Node {
-    type Target = ReportingNode;
-
-    fn deref(&self) -> &ReportingNode {
+impl AsRef<ReportingNode> for Node {
+    fn as_ref(&self) -> &ReportingNode {
         self.reporting()
     }
 }
@@ -62,23 +58,6 @@ impl Node {
         topic: Option<Topic>,
     ) -> Result<MessageId, PublishTypedError> {
         self.reporting().publish_payload(message_type, payload, topic)
-    }
-
-    /// Validates a typed message given as JSON and fills in missing fields, but does not publish it. The caller may
-    /// then add headers or a correlation id, or publish with confirmation.
-    ///
-    /// The draft belongs to the [instance](MessageType::instance) of its message type. An alternative spelling of a
-    /// topic is resolved only when the draft is published.
-    ///
-    /// # Errors
-    /// [`PublishTypedError::Message`] or [`PublishTypedError::Reserved`].
-    pub fn draft_payload(
-        &self,
-        message_type: &'static MessageType,
-        payload: Value,
-        topic: Option<Topic>,
-    ) -> Result<Draft, PublishTypedError> {
-        self.reporting().draft_payload(message_type, payload, topic)
     }
 
     /// The values that this node fills into typed messages: its id, the time and a random number.
@@ -126,11 +105,6 @@ impl Node {
         self.reporting().gauges()
     }
 
-    /// How many series had to make room although they still reported, because the node had 8,192.
-    pub fn gauges_refused(&self) -> u64 {
-        self.reporting().gauges_refused()
-    }
-
     /// Adds a threshold rule: a `MetricAlert` is published when a metric published on this node crosses the rule's
     /// limits, and an alert is raised. A rule with the same id is replaced.
     ///
@@ -161,11 +135,6 @@ impl Node {
     /// The settings in force for monitoring and protecting subscriptions.
     pub fn health_monitoring(&self) -> HealthMonitoring {
         self.reporting().health_monitoring()
-    }
-
-    /// The settings in force for the subscriptions of one store.
-    pub fn health_monitoring_of(&self, store: &str) -> HealthMonitoring {
-        self.reporting().health_monitoring_of(store)
     }
 
     /// Returns the circuit breaker of a service, and creates it if necessary. The options of the first call apply. A

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bellwether_mesh::{GossipFigures, LaneFigures, LinkFigures, Member, MemberState, Mesh, TunnelFigures};
-use bellwether_message::views::report::NodeReport;
 use bellwether_message::{Draft, Instance, NodeId, Topic};
 use bellwether_problems::own::Drops;
 use bellwether_reporting::alerts::AlertState;
 use bellwether_reporting::{InstanceInfo, usable_memory};
 
+use crate::internals::Internals;
 use crate::monitoring::os_process::ProcessFigures;
 use crate::node::Node;
 
@@ -66,19 +66,19 @@ impl Node {
         self.mesh().map(Mesh::gossip).unwrap_or_default()
     }
 
-    /// For each living peer, the number of instances on which it has not confirmed yet that it sends everything
-    /// subscribed to here.
-    pub fn unconfirmed_instances(&self) -> Vec<(NodeId, usize)> {
-        self.mesh().map(Mesh::unconfirmed_instances).unwrap_or_default()
-    }
-
     /// Takes a snapshot of this node.
     pub fn snapshot(&self) -> Snapshot {
         let process = ProcessFigures::now();
         let groups = self.group_figures();
         let (members, alerts) = (self.zone_members(), self.alerts().all());
         let open_alerts = alerts.iter().filter(|alert| alert.state == AlertState::Open).count();
-        let own_problems = self.problems_of(&members, alerts).remove(self.id());
+        let problems = self.problems_of(&members, alerts).remove(self.id());
+        let mut carried = self.mesh().map(Mesh::carried).unwrap_or_default();
+        carried.retain(|peer, _| {
+            members
+                .iter()
+                .any(|row| row.node == *peer && row.state != MemberState::Down)
+        });
         Snapshot {
             node: self.id().clone(),
             epoch: self.epoch(),
@@ -89,8 +89,8 @@ impl Node {
             signed: self.is_signed(),
             address: self.listen_addr().map(|address| address.to_string()),
             former_names: self.former_names().to_vec(),
-            foreign_nodes: self.foreign_nodes(),
-            missing_nodes: self.missing_nodes(),
+            foreign_nodes: self.reporting().foreign_nodes(),
+            missing_nodes: self.reporting().missing_nodes(),
             members,
             zone: self.zone_of(self.id()),
             other_zones: self.other_zones(),
@@ -108,12 +108,27 @@ impl Node {
                 open_files: process.open_files,
             },
             open_alerts,
-            problems: own_problems.unwrap_or_default(),
+            problems: problems.unwrap_or_default(),
             groups: groups
                 .into_iter()
                 .map(|(name, metrics)| (name.to_string(), metrics))
                 .collect(),
+            own_problems: Vec::new(),
+            ongoing_alerts: self.alerts().count_ongoing(),
+            carried,
+            zones_apart: Vec::new(),
+            history: self.history().map(|history| history.report()),
+            usable_memory_bytes: usable_memory(),
+            refused_as_too_old: self.mesh().into_iter().flat_map(Mesh::too_old).collect(),
         }
+    }
+}
+
+impl Internals<'_> {
+    /// For each living peer, the number of instances on which it has not confirmed yet that it sends everything
+    /// subscribed to here.
+    pub fn unconfirmed_instances(self) -> Vec<(NodeId, usize)> {
+        self.node.mesh().map(Mesh::unconfirmed_instances).unwrap_or_default()
     }
 }
 
@@ -124,7 +139,7 @@ pub(crate) async fn publish_on_request(node: Node) {
         tracing::warn!("snapshots are disabled: the node id does not fit into a topic");
         return std::future::pending().await;
     };
-    let mut ticks = node.interval(INTERVAL);
+    let mut ticks = node.reporting().interval(INTERVAL);
     let (mut drops, mut counted_at) = (Drops::default(), Duration::ZERO);
     let (mut zones_apart, mut zones_due_at) = (Vec::new(), Duration::ZERO);
     loop {
@@ -147,25 +162,10 @@ pub(crate) async fn publish_on_request(node: Node) {
             zones_due_at = node.uptime() + ZONES_INTERVAL;
             zones_apart = mesh.zones_apart().await.into_iter().take(MAX_ZONES_APART).collect();
         }
-        let snapshot = node.snapshot();
-        let own_problems = Some(node.own_problems(&snapshot, &drops));
-        let ongoing_alerts = node.alerts().count_ongoing();
-        let mut carried = node.mesh().map(Mesh::carried).unwrap_or_default();
-        carried.retain(|peer, _| {
-            snapshot
-                .members
-                .iter()
-                .any(|row| row.node == *peer && row.state != MemberState::Down)
-        });
-        match serde_json::to_string(&NodeReport {
-            snapshot,
-            own_problems,
-            ongoing_alerts,
-            carried,
-            zones_apart: zones_apart.clone(),
-            history: node.history().map(|history| history.report()),
-            usable_memory_bytes: usable_memory(),
-        }) {
+        let mut snapshot = node.snapshot();
+        snapshot.own_problems = node.own_problems(&snapshot, &drops);
+        snapshot.zones_apart.clone_from(&zones_apart);
+        match serde_json::to_string(&snapshot) {
             Ok(json) => {
                 let draft = Draft::new(topic.clone(), EVENT).json(json);
                 // Fails only while the node stops; the broker counts it.

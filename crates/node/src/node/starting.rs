@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::{Inner, Node, StopState};
 use crate::durable::{Durable, inventory, streams, uncaptured, work};
 use crate::host::Host;
+use crate::internals::Internals;
 use crate::messaging::spans::Spans;
 use crate::messaging::{Messaging, witness};
 use crate::monitoring::{Monitoring, disk_alerts, problems, snapshot};
@@ -33,27 +34,6 @@ impl Node {
         let spans = Spans::global(&config.name);
         let host = (Host::default(), Arc::new(OsDisk) as Arc<dyn Disk>);
         Self::start_on(config, host, spans, None).await
-    }
-
-    /// Starts a node like [`start`](Self::start), for a program that has no tracer: no message is inspected for a span.
-    ///
-    /// # Errors
-    /// [`StartError`]; no task or socket is left behind.
-    #[doc(hidden)]
-    pub async fn start_without_spans(config: Config) -> Result<Self, StartError> {
-        Self::start_on(config, (Host::default(), Arc::new(OsDisk)), Spans::NONE, None).await
-    }
-
-    /// Starts a node like [`start`](Self::start), in an epoch above `newer`: the [newer epoch](Self::newer_epoch)
-    /// because of which peers have refused it before. `refused` is that node, which has stopped. The new one keeps the
-    /// messages of its backlog, with their numbers, so that they reach the mesh and clients can resume.
-    ///
-    /// # Errors
-    /// [`StartError`]; no task or socket is left behind.
-    pub async fn start_above(config: Config, newer: Epoch, refused: &Self) -> Result<Self, StartError> {
-        let spans = refused.spans().clone();
-        let host = (Host::default(), Arc::new(OsDisk) as Arc<dyn Disk>);
-        Self::start_on(config, host, spans, Some((newer, refused))).await
     }
 
     pub(crate) fn start_on(
@@ -91,6 +71,28 @@ impl Node {
             tasks.spawn_forever("processes", bellwether_processes::run(node.processes()));
             Ok(node)
         })
+    }
+}
+
+impl Internals<'_> {
+    /// Starts a node like [`start`](Node::start), for a program that has no tracer: no message is inspected for a span.
+    ///
+    /// # Errors
+    /// [`StartError`]; no task or socket is left behind.
+    pub async fn start_without_spans(config: Config) -> Result<Node, StartError> {
+        Node::start_on(config, (Host::default(), Arc::new(OsDisk)), Spans::NONE, None).await
+    }
+
+    /// Starts a node like [`start`](Node::start), in an epoch above `newer`: the [newer epoch](Internals::newer_epoch)
+    /// because of which peers have refused it before. `refused` is that node, which has stopped. The new one keeps the
+    /// messages of its backlog, with their numbers, so that they reach the mesh and clients can resume.
+    ///
+    /// # Errors
+    /// [`StartError`]; no task or socket is left behind.
+    pub async fn start_above(config: Config, newer: Epoch, refused: &Node) -> Result<Node, StartError> {
+        let spans = refused.spans().clone();
+        let host = (Host::default(), Arc::new(OsDisk) as Arc<dyn Disk>);
+        Node::start_on(config, host, spans, Some((newer, refused))).await
     }
 }
 

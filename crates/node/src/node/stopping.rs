@@ -20,6 +20,7 @@ use crate::durable::inventory::Item;
 use crate::durable::kept::{Kept, KeptKind};
 use crate::durable::uncaptured::Uncaptured;
 use crate::durable::work::{Loss, raise_work_lost};
+use crate::internals::Internals;
 use crate::messaging::epoch_file;
 
 /// Longest wait for peers to confirm when a node [leaves](Node::leave).
@@ -101,16 +102,6 @@ impl Node {
         self.stop(false, None).await
     }
 
-    /// Like [`shutdown`](Self::shutdown). Once publishes are refused, the workers go on until `last_work` has ended, which it
-    /// should by the given time.
-    #[doc(hidden)]
-    pub fn shutdown_after<'a>(
-        &'a self,
-        last_work: impl FnOnce(Instant) -> BoxFuture<'a, ()> + Send + 'a,
-    ) -> BoxFuture<'a, Stopped> {
-        self.stop(false, Some(Box::new(last_work)))
-    }
-
     /// Stops like [`shutdown`](Self::shutdown), but gives peers at most 1 s to confirm, or the drain timeout if that is
     /// shorter. A node that has [retired](Self::retire) has no later start at which it could deliver the rest, so its peers
     /// get the whole drain timeout.
@@ -150,7 +141,7 @@ impl Node {
         let inner = &self.inner;
         let [drain, copy] = [&inner.stop.drain_timeout, &inner.stop.copy_timeout]
             .map(|ms| Duration::from_millis(ms.load(Ordering::Relaxed)));
-        let starts_again = self.newer_epoch().is_some();
+        let starts_again = self.internals().newer_epoch().is_some();
         let keeps_waiting = !starts_again && !self.supervisor().is_stopping() && !self.broker().is_spoilt();
         let mesh = self.mesh().filter(|_| keeps_waiting);
         let is_for_good = mesh.is_some_and(|mesh| mesh.leaves_for_good() || mesh.is_ephemeral(self.id()));
@@ -272,7 +263,11 @@ impl Node {
         if plan.is_for_good && !self.is_alone() {
             raise_work_lost(self, Loss::Left, &inventory);
             // If this node cannot publish the alert, the members do.
-            if !self.keeper().is_waiting(Kind::WorkLost, &inventory.subject()) {
+            if !self
+                .reporting()
+                .keeper()
+                .is_waiting(Kind::WorkLost, &inventory.subject())
+            {
                 inventory.items.clear();
             }
         }
@@ -384,13 +379,24 @@ impl Node {
         }
         reason
     }
+}
+
+impl Internals<'_> {
+    /// Like [`shutdown`](Node::shutdown). Once publishes are refused, the workers go on until `last_work` has ended, which it
+    /// should by the given time.
+    pub fn shutdown_after<'a>(
+        &'a self,
+        last_work: impl FnOnce(Instant) -> BoxFuture<'a, ()> + Send + 'a,
+    ) -> BoxFuture<'a, Stopped> {
+        self.node.stop(false, Some(Box::new(last_work)))
+    }
 
     /// The newer epoch of this node because of which peers refuse it; `None` if none does, or if the node has already
-    /// been part of a mesh in its present epoch. After [`failed`](Self::failed), shut the node down and start it again
-    /// with [`start_above`](Self::start_above). The cause is a clock that was ahead at an earlier start, and a data
+    /// been part of a mesh in its present epoch. After [`failed`](Node::failed), shut the node down and start it again
+    /// with [`start_above`](Internals::start_above). The cause is a clock that was ahead at an earlier start, and a data
     /// directory that was lost since.
-    pub fn newer_epoch(&self) -> Option<Epoch> {
-        let mesh = self.mesh().filter(|mesh| mesh.is_newcomer())?;
+    pub fn newer_epoch(self) -> Option<Epoch> {
+        let mesh = self.node.mesh().filter(|mesh| mesh.is_newcomer())?;
         mesh.newer_epoch()
     }
 }

@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::alerts::AlertState;
 use bellwether::config::Storage;
-use bellwether::{AlertState, Instance, Node, ReplayFrom, Timestamp};
+use bellwether::{Instance, Node, ReplayFrom, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_tests::deadline::until;
@@ -117,7 +118,7 @@ async fn what_expires_soon_has_an_alert_until_it_is_replaced() {
         let tokens = tokens
             .iter()
             .map(|(name, expires)| ((*name).to_owned(), ends_in(*expires)));
-        a.check_expiries(Some(ends_in(certificate)), tokens);
+        a.internals().check_expiries(Some(ends_in(certificate)), tokens);
         let open = a.alerts().open().into_iter().map(|alert| alert.key);
         let mut open: Vec<String> = open.filter(|key| key.contains("_expiring:")).collect();
         open.sort_unstable();
@@ -149,7 +150,7 @@ async fn a_certificate_for_a_few_days_has_its_alert_when_a_tenth_is_left() {
     for (hours, is_open) in [(48, false), (15, false), (14, true), (143, false)] {
         let ends_at = Timestamp::now().after(Duration::from_secs(hours * 3_600));
         let begins_at = ends_at.before(Duration::from_secs(6 * 86_400));
-        a.check_expiries(Some(begins_at..=ends_at), []);
+        a.internals().check_expiries(Some(begins_at..=ends_at), []);
         let open = a.alerts().open();
         let has_alert = open.iter().any(|alert| alert.key == "certificate_expiring:a");
         assert_eq!(has_alert, is_open, "{hours} h");
@@ -168,7 +169,7 @@ async fn a_warning_that_still_applies_is_raised_again_after_a_day() {
     let a = builder.start().await.unwrap();
     until("alerts are collected", || a.alerts().is_up_to_date()).await;
     let open_id = || {
-        a.check_expiries(Some(ends_in(10)), []);
+        a.internals().check_expiries(Some(ends_in(10)), []);
         let mut open = a.alerts().open().into_iter();
         open.find(|alert| alert.key == "certificate_expiring:a")
             .map(|alert| (alert.alert_id, alert.count))
@@ -191,7 +192,10 @@ async fn a_token_has_its_alert_although_others_of_the_same_name_last_longer() {
         until("alerts are collected", || node.alerts().is_up_to_date()).await;
     }
     let [a, b] = nodes;
-    let check = |node: &Node, days: u64| node.check_expiries(None, [("web".to_owned(), ends_in(days))]);
+    let check = |node: &Node, days: u64| {
+        node.internals()
+            .check_expiries(None, [("web".to_owned(), ends_in(days))])
+    };
     let is_open = |node: &Node| {
         let open = node.alerts().open();
         open.iter().any(|alert| alert.key == "token_expiring:web")
@@ -284,7 +288,7 @@ async fn an_end_that_a_full_disk_refuses_is_published_later() {
     let a = builder.disk(Arc::new(disk.clone())).start().await.unwrap();
     a.integration().enable();
     let problem = Problem::new(Kind::EndpointDisabled, "shop", "it is disabled");
-    a.keeper().hold(problem.clone());
+    a.internals().keeper().hold(problem.clone());
     until("it is raised", || a.alerts().is_raised(&problem.key())).await;
 
     disk.set_capacity(Some(0));
@@ -293,8 +297,8 @@ async fn an_end_that_a_full_disk_refuses_is_published_later() {
     })
     .await;
     // A node's own alerts wait in the backlog until that is full, too.
-    (0..20).for_each(|_| a.keeper().happened(problem.clone()));
-    a.keeper().end(problem.clone());
+    (0..20).for_each(|_| a.internals().keeper().happened(problem.clone()));
+    a.internals().keeper().end(problem.clone());
     assert!(
         !a.alerts().is_raised(&problem.key()),
         "its incident must end without the disk"

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use bellwether::{Delivery, Instance, Node, PublishError, ThresholdKind, ThresholdRule};
+use bellwether::metrics::{ThresholdKind, ThresholdRule};
+use bellwether::{Delivery, Instance, Node, PublishError};
 use bellwether_tests::deadline::soon;
 use bellwether_tests::embedded::*;
 use tokio::time::timeout;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::config::Storage;
+use bellwether::host::Host;
 use bellwether::members::ForgetError;
 use bellwether::messages::ContentType;
-use bellwether::{
-    Confirm, Host, Instance, Member, MemberState, Node, NodeBuilder, Outcome, PublishConfirmedError, ReplayFrom,
-    Timestamp,
-};
+use bellwether::publishing::{Outcome, PublishConfirmedError};
+use bellwether::status::MemberState;
+use bellwether::{Confirm, Instance, Member, Node, NodeBuilder, ReplayFrom, Timestamp};
 use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_tests::deadline::{SOON, eventually, soon, until};
 use bellwether_tests::embedded::*;
@@ -170,7 +170,7 @@ async fn a_node_is_refused_in_an_epoch_before_those_of_its_copies() {
     let a = a.start().await.unwrap();
     let reason = soon("it is refused", a.failed()).await;
     assert!(reason.starts_with("stale_epoch"), "{reason}");
-    assert_eq!(a.newer_epoch(), Some(newest));
+    assert_eq!(a.internals().newer_epoch(), Some(newest));
 }
 
 /// Two of three hosts have lost their disks. The third, which has the messages of the first, is started last.

@@ -142,7 +142,7 @@ async fn a_change_of_the_type_does_not_refuse_what_was_accepted() {
     let node = builder().host(host).start().await.unwrap();
     node.publish(EVENTS, &paid("total", 1)).unwrap_err();
     until("the delayed message is published", || {
-        node.newest_seq(EVENTS) > 0 && node.later().is_empty()
+        node.internals().newest_seq(EVENTS) > 0 && node.later().is_empty()
     })
     .await;
 }

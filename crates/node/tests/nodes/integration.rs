@@ -2,7 +2,9 @@
 
 use bellwether::catalogue::families::health::{NodeHealth, NodeStatus};
 use bellwether::catalogue::{Broadcast, Message};
-use bellwether::{Instance, IntegrationSettings, Node, ReplayFrom, Sent, Topic};
+use bellwether::config::IntegrationSettings;
+use bellwether::integration::Sent;
+use bellwether::{Instance, Node, ReplayFrom, Topic};
 use bellwether_tests::embedded::*;
 use bellwether_tests::json::AssertHas;
 use bellwether_tests::table::rows;

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bellwether::{Delivery, Instance, KeyId, KeyRing, MemberState, Node, ReplaceSecretsError, Secrets, Subscription};
+use bellwether::config::Secrets;
+use bellwether::keys::{KeyId, KeyRing, ReplaceSecretsError};
+use bellwether::status::MemberState;
+use bellwether::{Delivery, Instance, Node, Subscription};
 use bellwether_tests::deadline::until;
 use bellwether_tests::embedded::*;
 
@@ -30,7 +33,7 @@ fn ids(texts: &[&str]) -> Vec<KeyId> {
 /// Waits until every node knows that all nodes have these keys, the first one signing.
 async fn all_know(nodes: &[&Node], texts: &[&str]) {
     let expected = ids(texts);
-    let has_them = |keys: Option<Vec<bellwether::KeyInfo>>| {
+    let has_them = |keys: Option<Vec<bellwether::keys::KeyInfo>>| {
         let keys = keys.unwrap_or_default();
         keys.iter().map(|key| key.id).eq(expected.iter().copied())
             && keys.iter().enumerate().all(|(index, key)| key.signs == (index == 0))
@@ -208,13 +211,13 @@ async fn invalid_secrets_change_nothing() {
     assert!(matches!(refused, ReplaceSecretsError::Secret(_)), "{refused}");
     let keys = a.keys().keys;
     assert!(keys.iter().map(|key| key.id).eq(ids(&[lab.secret()])), "{keys:?}");
-    let watched = a.watch_key_ring().unwrap();
+    let watched = a.internals().watch_key_ring().unwrap();
     let rotation = a.replace_secrets(&secrets(&[lab.secret()])).unwrap();
     assert!(rotation.added.is_empty() && rotation.removed.is_empty());
     assert!(watched.borrow().contains(id(lab.secret())));
     let alone = lab.without_secret("alone").start().await.unwrap();
     let refused = alone.replace_secrets(&secrets(&[lab.secret()])).unwrap_err();
     assert!(refused.to_string().contains("started without a secret"), "{refused}");
-    assert_eq!(alone.keys(), bellwether::Keys::default());
-    assert!(alone.watch_key_ring().is_none());
+    assert_eq!(alone.keys(), bellwether::keys::Keys::default());
+    assert!(alone.internals().watch_key_ring().is_none());
 }

@@ -6,10 +6,9 @@ use std::time::Duration;
 use bellwether::catalogue::Message;
 use bellwether::catalogue::families::logging::{LogEntry, LogFilter, LogLevel, LogRotation, LogSummary};
 use bellwether::config::InstanceSettings;
-use bellwether::{
-    AttachError, Delivery, Instance, LogBridge, LogBridgeSettings, LogRule, Node, RuleAction, RuleBy, Sent,
-    Subscription,
-};
+use bellwether::integration::Sent;
+use bellwether::log_bridge::{AttachError, LogBridge, LogBridgeSettings, LogRule, RuleAction, RuleBy};
+use bellwether::{Delivery, Instance, Node, Subscription};
 use bellwether_tests::deadline::until;
 use bellwether_tests::embedded::*;
 use serde_json::json;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use bellwether::{Host, SocketFactory};
+use bellwether::host::{Host, SocketFactory};
 use bellwether_mesh::UdpSockets;
 use bellwether_tests::deadline::soon;
 use bellwether_tests::embedded::*;

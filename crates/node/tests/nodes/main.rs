@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a set-up that fails fails its test")]
 
 mod alerts;
+mod any_thread;
 mod apply_config;
 mod consumers;
 mod copies;
@@ -10,7 +11,6 @@ mod emitters;
 mod event_types;
 #[path = "../../examples/embedded.rs"]
 mod example;
-mod first_version;
 mod integration;
 mod keys;
 mod later;

@@ -278,7 +278,7 @@ async fn a_subscription_reports_whether_its_node_has_joined() {
     let (subscription, report) = a.subscribe(Instance::Alerts, [pattern("t")]).await.unwrap();
     assert_eq!((report.live, report.nodes, report.joined), (1, 1, false));
     assert!(!report.is_complete());
-    let joined = a.became_live(&subscription);
+    let joined = a.internals().became_live(&subscription);
     let _b = lab.builder("b").listen(later).start().await.unwrap();
     let report = timeout(SOON * 2, joined).await.unwrap();
     assert_eq!((report.live, report.nodes), (2, 2));

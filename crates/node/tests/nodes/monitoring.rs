@@ -125,7 +125,7 @@ async fn the_loss_of_a_worker_that_never_had_a_job_is_an_error() {
         .unwrap();
     until("b knows the group", || b.group(&idle).is_some()).await;
     let worker = b.work(&idle).unwrap();
-    until("a knows of the worker", || a.has_had_worker(&idle)).await;
+    until("a knows of the worker", || a.internals().has_had_worker(&idle)).await;
     drop(worker);
     a.publish(Instance::Events, &draft("idle", "x")).unwrap();
     until("the alert is an error", || {
@@ -181,7 +181,10 @@ async fn a_store_is_monitored_by_its_configured_or_published_settings_on_every_n
         ];
         assert_eq!(["off", "strict", "published", "usual"].map(state), expected);
         until("the settings have arrived", || {
-            !node.health_monitoring_of("published").circuit_breaker_enabled
+            !node
+                .internals()
+                .health_monitoring_of("published")
+                .circuit_breaker_enabled
         })
         .await;
     }

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use bellwether::publishing::{Attempt, Searched};
-use bellwether::{
-    Confirm, Confirmed, Delivery, Instance, Node, Outcome, PublishConfirmedError, PublishError, PublishWaitingError,
-};
+use bellwether::publishing::{Attempt, Outcome, PublishConfirmedError, PublishWaitingError, Searched};
+use bellwether::{Confirm, Confirmed, Delivery, Instance, Node, PublishError};
 use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::embedded::*;
 
@@ -146,7 +144,9 @@ async fn a_key_counts_after_a_restart_if_its_instance_is_on_disk() {
             first_sent: Some(Duration::from_secs(60)),
             ..*attempt
         };
-        let publishing = a.publish_once_confirmed(Instance::Audit, draft, again, Confirm::Local, LONG);
+        let publishing =
+            a.internals()
+                .publish_once_confirmed(Instance::Audit, draft, again, (Confirm::Local, LONG), &|_| {});
         let (confirmed, is_duplicate) = publishing.await.unwrap();
         assert_eq!((&confirmed.id, is_duplicate), (id, true));
         let unknown = a.publish_once(Instance::Events, draft, again);
@@ -195,7 +195,9 @@ async fn an_earlier_attempt_at_another_node_is_found() {
         first_sent,
     };
     let search = async |node: &Node, key, first_sent| {
-        let searching = node.search_elsewhere(Instance::Events, &message, attempt(key, first_sent), false);
+        let searching = node
+            .internals()
+            .search_elsewhere(Instance::Events, &message, attempt(key, first_sent), false);
         soon("an answer of the other nodes", searching).await
     };
     let publish = |key| {
@@ -246,7 +248,9 @@ async fn a_node_that_has_stopped_does_not_search_elsewhere() {
     a.shutdown().await;
     let (message, key) = (draft("t", "x"), Some("one"));
     let attempt = Attempt { key, first_sent: None };
-    let searching = a.search_elsewhere(Instance::Events, &message, attempt, false);
+    let searching = a
+        .internals()
+        .search_elsewhere(Instance::Events, &message, attempt, false);
     let refused = soon("a refusal", searching).await;
     assert!(matches!(refused, Err(PublishError::Closed)), "{refused:?}");
 }

@@ -135,9 +135,12 @@ async fn interest_in_a_topic_is_known_across_the_mesh() {
     let grouped = subscribe(&c, INSTANCE, QUEUE).await;
     until("interest of a group arrives", || a.is_wanted(INSTANCE, "orders:new")).await;
     drop(grouped);
-    let own = a.subscribe_at_once(INSTANCE, [pattern("orders:new")]).unwrap();
+    let own = a
+        .internals()
+        .subscribe_at_once(INSTANCE, [pattern("orders:new")], None)
+        .unwrap();
     assert!(a.is_wanted(INSTANCE, "orders:new"));
-    assert!(a.became_live(&own).await.is_complete());
+    assert!(a.internals().became_live(&own).await.is_complete());
 }
 
 #[tokio::test]
@@ -146,8 +149,11 @@ async fn every_node_knows_the_interest_of_a_live_subscription() {
     let [a, b, c] = lab.three_embedded().await;
     for round in 0..200 {
         let (node, topic) = (if round % 2 == 0 { &b } else { &c }, format!("help:{round}"));
-        let subscription = node.subscribe_at_once(INSTANCE, [pattern(&topic)]).unwrap();
-        let report = node.became_live(&subscription).await;
+        let subscription = node
+            .internals()
+            .subscribe_at_once(INSTANCE, [pattern(&topic)], None)
+            .unwrap();
+        let report = node.internals().became_live(&subscription).await;
         assert!(report.is_complete(), "{report:?}");
         assert!(a.is_wanted(INSTANCE, &topic), "round {round}");
     }

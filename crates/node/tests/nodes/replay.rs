@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::config::Storage;
-use bellwether::{Delivery, Epoch, FeedPosition, Instance, Node, ReplayFrom, Subscription, Timestamp};
+use bellwether::messages::Epoch;
+use bellwether::subscriptions::FeedPosition;
+use bellwether::{Delivery, Instance, Node, ReplayFrom, Subscription, Timestamp};
 use bellwether_tests::deadline::SOON;
 use bellwether_tests::embedded::*;
 use serde_json::{Value, json};
@@ -127,17 +129,20 @@ async fn after_a_message_follow_the_later_ones_of_all_nodes() {
         alerts(node);
     }
     let after = |id| ReplayFrom::After(id);
-    let deliveries = replayed(&b, "t:*", after(a.id_of(INSTANCE, 2))).await;
+    let deliveries = replayed(&b, "t:*", after(a.internals().id_of(INSTANCE, 2))).await;
     assert_eq!(deliveries, ["b2", "c2", "a3", "b3", "c3", "live 5 []"]);
-    let deliveries = replayed(&b, "t:*", after(c.id_of(INSTANCE, 3))).await;
+    let deliveries = replayed(&b, "t:*", after(c.internals().id_of(INSTANCE, 3))).await;
     assert_eq!(deliveries, ["live 0 []"]);
     for (id, expected) in [
-        (a.id_of(INSTANCE, 3), ["a1", "b1", "c1", "live 3 []"].as_slice()),
+        (
+            a.internals().id_of(INSTANCE, 3),
+            ["a1", "b1", "c1", "live 3 []"].as_slice(),
+        ),
         (first_alert, &["b1", "c1", "live 2 []"]),
     ] {
         assert_eq!(replayed_of(Instance::Alerts, &c, after(id)).await, expected);
     }
-    let never_published = after(a.id_of(INSTANCE, 4));
+    let never_published = after(a.internals().id_of(INSTANCE, 4));
     let reported = ["gap b1-3 unreachable", "gap c1-3 unreachable", "live 0 []"];
     assert_eq!(replayed(&b, "t:*", never_published).await, reported);
 }
@@ -147,7 +152,7 @@ async fn after_a_message_follow_the_later_ones_of_all_nodes() {
 async fn after_a_message_of_a_node_that_is_away_or_has_lost_it_those_that_may_be_older_are_gaps() {
     let lab = Lab::default();
     let [a, b, c] = three_that_have_published(&lab, 2).await;
-    let after = ReplayFrom::After(b.id_of(INSTANCE, 2));
+    let after = ReplayFrom::After(b.internals().id_of(INSTANCE, 2));
     a.publish(Instance::Alerts, &draft("t:x", "x")).unwrap();
     b.shutdown().await;
     wait_until_linked([&a, &c]).await;
@@ -181,7 +186,7 @@ async fn after_a_message_that_has_left_the_backlog_a_gap_names_it_and_all_retain
         node.publish(INSTANCE, &draft("t", "x")).unwrap();
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    let deliveries = replayed(&b, "t", ReplayFrom::After(a.id_of(INSTANCE, 1))).await;
+    let deliveries = replayed(&b, "t", ReplayFrom::After(a.internals().id_of(INSTANCE, 1))).await;
     assert_eq!(deliveries, ["gap a1-1 backlog_overrun", "b1", "a2", "live 2 []"]);
 }
 
@@ -316,7 +321,9 @@ async fn a_node_that_starts_above_a_newer_epoch_keeps_what_it_has_published() {
 
     config.seeds = vec![address(&a)];
     let newer = Epoch(refused.epoch().0 + 3_600_000);
-    let b = Node::start_above(config.clone(), newer, &refused).await.unwrap();
+    let b = bellwether::Internals::start_above(config.clone(), newer, &refused)
+        .await
+        .unwrap();
     assert!(b.epoch() > newer);
     wait_until_linked(&[a.clone(), b.clone()]).await;
     let all = replayed(&a, "t:*", ReplayFrom::Earliest).await;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::alerts::AlertState;
 use bellwether::catalogue::families::metrics::PerformanceMetric;
+use bellwether::metrics::{GaugeKind, ThresholdKind, ThresholdRule};
 use bellwether::status::ClientInfo;
-use bellwether::{
-    AlertState, Delivery, Envelope, GaugeKind, Instance, Node, Subscription, ThresholdKind, ThresholdRule,
-};
+use bellwether::{Delivery, Envelope, Instance, Node, Subscription};
 use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::embedded::*;
 use serde_json::{Value, json};
@@ -184,6 +184,7 @@ async fn a_metric_that_crosses_its_threshold_raises_one_alert_and_is_kept_for_co
         id: "deep queue".into(),
         metric_name: "queue_depth".into(),
         component: None,
+        labels: [].into(),
         kind: ThresholdKind::Max,
         warning: Some(100.0),
         critical: Some(900.0),
@@ -242,7 +243,7 @@ async fn an_unacknowledged_alert_is_escalated_once_per_level() {
     let mut there = subscribe(&b, Instance::Alerts, "escalations").await;
     let raise = |kind: &str| {
         let sent = a.integration().broadcast_alert(kind, "error", "m", json!({}));
-        assert!(matches!(sent, Ok(bellwether::Sent::Published(_))));
+        assert!(matches!(sent, Ok(bellwether::integration::Sent::Published(_))));
     };
     raise("first_failure");
     raise("second_failure");
@@ -283,7 +284,9 @@ async fn a_lagging_consumer_raises_an_alert_that_clears_when_it_recovers() {
         user: "web".to_owned(),
         ..ClientInfo::default()
     };
-    let lagging = a.subscribe_client_at_once(Instance::Events, [pattern("t")], Some(Arc::new(client)));
+    let lagging = a
+        .internals()
+        .subscribe_at_once(Instance::Events, [pattern("t")], Some(Arc::new(client)));
     let mut lagging = lagging.unwrap();
     // The rules count from their first sample on.
     tokio::time::sleep(Duration::from_secs(6)).await;

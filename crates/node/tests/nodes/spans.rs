@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::messages::TraceParent;
+use bellwether::status::SPANS_PER_SECOND;
 use bellwether::streams::{Append, Expect, StreamName, StreamSettings};
-use bellwether::{
-    Delivery, Draft, Headers, Instance, Node, NodeBuilder, Pattern, SPANS_PER_SECOND, Subscription, TraceParent,
-};
+use bellwether::{Delivery, Draft, Headers, Instance, Node, NodeBuilder, Pattern, Subscription};
 use bellwether_lock::Mutex;
 use bellwether_tests::embedded::*;
 use opentelemetry::InstrumentationScope;
@@ -163,7 +163,10 @@ async fn unsampled_or_invalid_contexts_are_forwarded_unchanged_without_spans() {
     let lab = Lab::default();
     let exporter = CollectingExporter::default();
     let node = alone(&lab, |builder| exporter.traced(builder)).await;
-    let mut subscription = node.subscribe_at_once(Instance::Events, [pattern("t")]).unwrap();
+    let mut subscription = node
+        .internals()
+        .subscribe_at_once(Instance::Events, [pattern("t")], None)
+        .unwrap();
     let unsampled = PARENT.replace("-01", "-00");
     let upper = PARENT.to_uppercase();
     for headers in [
@@ -178,7 +181,7 @@ async fn unsampled_or_invalid_contexts_are_forwarded_unchanged_without_spans() {
         assert_eq!(next_headers(&mut subscription).await, text_of(headers));
     }
     assert_eq!(exporter.count(), 0);
-    assert_eq!(node.span_counts(), Some(bellwether::SpanCounts::default()));
+    assert_eq!(node.span_counts(), Some(bellwether::status::SpanCounts::default()));
 }
 
 #[tokio::test]
@@ -186,7 +189,10 @@ async fn a_context_declined_by_the_sampler_is_forwarded_unchanged() {
     let lab = Lab::default();
     let exporter = CollectingExporter::default();
     let node = alone(&lab, |builder| exporter.sampled(builder, Sampler::AlwaysOff)).await;
-    let mut subscription = node.subscribe_at_once(Instance::Events, [pattern("t")]).unwrap();
+    let mut subscription = node
+        .internals()
+        .subscribe_at_once(Instance::Events, [pattern("t")], None)
+        .unwrap();
     let headers = [("traceparent", PARENT)];
     node.publish(Instance::Events, &with_headers(&headers)).unwrap();
     assert_eq!(next_headers(&mut subscription).await, text_of(&headers));
@@ -214,7 +220,10 @@ async fn spans_are_limited_per_second_and_all_messages_are_delivered() {
     let lab = Lab::default();
     let exporter = CollectingExporter::default();
     let node = alone(&lab, |builder| exporter.traced(builder)).await;
-    let mut subscription = node.subscribe_at_once(Instance::Events, [pattern("t")]).unwrap();
+    let mut subscription = node
+        .internals()
+        .subscribe_at_once(Instance::Events, [pattern("t")], None)
+        .unwrap();
     let draft = with_headers(&[("traceparent", PARENT)]);
     let mut publish = || {
         node.publish(Instance::Events, &draft).unwrap();

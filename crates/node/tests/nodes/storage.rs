@@ -176,9 +176,9 @@ async fn an_instance_that_is_configured_to_be_in_memory_stays_there() {
     let mut config = Config::resolve(layer).unwrap();
     config.listen.set_port(0);
     let node = Node::start(config).await.unwrap();
-    let err = node.keep_on_disk(INSTANCE).await.unwrap_err();
+    let err = node.internals().keep_on_disk(INSTANCE).await.unwrap_err();
     assert!(matches!(&err, KeepError::Configured { instance: INSTANCE }), "{err}");
-    node.keep_on_disk(Instance::Events).await.unwrap();
+    node.internals().keep_on_disk(Instance::Events).await.unwrap();
     assert!(node.is_on_disk(Instance::Events) && !node.is_on_disk(INSTANCE));
     node.shutdown().await;
 }

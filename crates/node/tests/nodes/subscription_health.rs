@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bellwether::emitters::StoreSubscription;
-use bellwether::subscription_health::circuit_breaker::CallError;
+use bellwether::integration::Sent;
+use bellwether::subscription_health::circuit_breaker::{BreakerOptions, CallError};
 use bellwether::subscription_health::{
     BreakerSettings, BreakerState, Emission, HealthEvent, HealthSettings, HealthState, Permit,
 };
-use bellwether::{BreakerOptions, Instance, Node, Sent};
+use bellwether::{Instance, Node};
 use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::embedded::*;
 use serde_json::json;

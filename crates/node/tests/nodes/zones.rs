@@ -228,7 +228,7 @@ async fn a_queue_group_gets_messages_in_another_zone_only_if_the_own_one_has_no_
                 assert_eq!(next_text(&mut subscription).await, "near");
             }
         }
-        member.leave_queue_group(&subscription).await;
+        member.internals().leave_queue_group(&subscription).await;
     }
     for publisher in near {
         publisher.publish(EVENTS, &draft("t", "far")).unwrap();

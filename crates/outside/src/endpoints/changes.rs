@@ -65,6 +65,7 @@ impl Endpoints {
         webhook::delete_groups(&inner.node, name, Some(&endpoint));
         inner
             .node
+            .internals()
             .audit(by, change_of_definition(name, existing, Some(&endpoint)));
         inner.store().await.map(|()| is_new)
     }
@@ -89,7 +90,7 @@ impl Endpoints {
             inner.forget(name);
             webhook::delete_groups(&inner.node, name, None);
         }
-        inner.node.audit(by, change);
+        inner.node.internals().audit(by, change);
         inner.store().await
     }
 
@@ -105,7 +106,7 @@ impl Endpoints {
         if switch == Switch::Active {
             inner.end_alerts(name, "is enabled again");
         }
-        inner.node.audit(by, change);
+        inner.node.internals().audit(by, change);
         inner.store().await
     }
 
@@ -123,7 +124,7 @@ impl Endpoints {
         for group in &groups {
             inner.node.rewind_group(group, GroupBegin::Time(from))?;
         }
-        inner.node.audit(
+        inner.node.internals().audit(
             by,
             Change::new(ENDPOINT, name.as_str(), "send_again").details(json!({"from": from})),
         );

@@ -54,7 +54,7 @@ impl Endpoints {
             let metrics = metrics.remove(name.as_str()).unwrap_or_default();
             let definition = inner.shared.changed_by(&keys::definition(&name));
             let waiting: Option<Waiting> = inner.shared.get(&keys::waiting(&name));
-            let is_on = switch.is_on(inner.node.timestamp());
+            let is_on = switch.is_on(inner.node.internals().timestamp());
             let failure = health.failures.first().filter(|_| health.failing_since.is_some());
             let failure = failure.map(|failure| failure.reason.clone());
             let (state, until, reason) = match switch {

@@ -26,6 +26,7 @@ impl Endpoints {
         self.hand_over(Instant::now() + STOP_WITHIN).await;
         self.inner
             .node
+            .internals()
             .shutdown_after(|until| Box::pin(self.drain(until)))
             .await
     }
@@ -52,7 +53,7 @@ impl Endpoints {
     async fn drain(&self, until: Instant) {
         let (inner, began) = (&self.inner, Instant::now());
         if !inner.shared.servers().is_empty() {
-            inner.node.count_jobs().await;
+            inner.node.internals().count_jobs().await;
         }
         while Instant::now() < until && inner.has_messages_to_send(until) {
             sleep(LOOK_AFTER).await;
@@ -87,9 +88,13 @@ impl Inner {
             let health: Health = self.shared.get(&keys::health(name)).unwrap_or_default();
             let fails = health
                 .failing_since
-                .is_some_and(|since| since.after(FAILS_AFTER) <= self.node.timestamp());
+                .is_some_and(|since| since.after(FAILS_AFTER) <= self.node.internals().timestamp());
             let groups = webhook::groups_of(&self.node, name);
-            self.is_on(name) && !fails && groups.iter().any(|group| self.node.has_jobs_before(group, until))
+            self.is_on(name)
+                && !fails
+                && groups
+                    .iter()
+                    .any(|group| self.node.internals().has_jobs_before(group, until))
         })
     }
 }

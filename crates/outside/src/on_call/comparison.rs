@@ -54,6 +54,7 @@ impl Comparison {
         }
         let has_joined = sending
             .node
+            .internals()
             .mesh()
             .is_none_or(|mesh| mesh.has_joined() || mesh.is_first_to_start());
         let rule = Rule {
@@ -160,7 +161,7 @@ impl Comparison {
             if is_new && sending.shared.has_endpoint(&sending.name) {
                 self.remember(
                     sending,
-                    Remembered::unconfirmed(incident.clone(), sending.node.timestamp()),
+                    Remembered::unconfirmed(incident.clone(), sending.node.internals().timestamp()),
                 );
                 ids.push(incident.id.clone());
             }
@@ -183,7 +184,7 @@ impl Comparison {
             if *event == Event::Resolve && self.is_known(&incident.id) {
                 self.remember(
                     sending,
-                    Remembered::unconfirmed(incident.clone(), sending.node.timestamp()),
+                    Remembered::unconfirmed(incident.clone(), sending.node.internals().timestamp()),
                 );
                 self.set_known(sending, incident, false);
             }
@@ -241,7 +242,7 @@ impl Comparison {
         let (shared, name) = (&sending.shared, &sending.name);
         self.known = Vec::from_iter(shared.all(&keys::incidents(name)).into_iter().map(|(_, one)| one));
         self.remembered = Vec::from_iter(shared.all(&keys::all_remembered(name)).into_iter().map(|(_, one)| one));
-        for old in remembered::forget(&mut self.remembered, sending.node.timestamp()) {
+        for old in remembered::forget(&mut self.remembered, sending.node.internals().timestamp()) {
             shared.remove(&keys::remembered(name, &old.incident.id));
         }
     }
@@ -271,7 +272,10 @@ impl Comparison {
         for incident in unlisted {
             // An unconfirmed incident is remembered already.
             if self.is_known(&incident.id) {
-                self.remember(sending, Remembered::new(incident.clone(), sending.node.timestamp()));
+                self.remember(
+                    sending,
+                    Remembered::new(incident.clone(), sending.node.internals().timestamp()),
+                );
                 self.set_known(sending, &incident, false);
             }
         }

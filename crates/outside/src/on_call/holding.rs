@@ -57,7 +57,7 @@ impl Holding {
         // An alert of a host may arrive before the next regular look at the members.
         returns.on_living(living(node), now);
         let is_unchecked = |new: &Incident| {
-            let (age, hosts) = (node.timestamp().since(new.raised_at), new.failing_nodes());
+            let (age, hosts) = (node.internals().timestamp().since(new.raised_at), new.failing_nodes());
             matches!(
                 kind_in(&new.key),
                 Some(Kind::ServiceHealthFailure | Kind::ServiceDegraded)
@@ -76,7 +76,7 @@ impl Holding {
         for old in with(Event::Resolve) {
             let end = before.remove(&old.id).unwrap_or(End {
                 due_since: now,
-                at: node.timestamp(),
+                at: node.internals().timestamp(),
                 consequences: BTreeSet::new(),
             });
             let end = self.0.entry(old.id.clone()).or_insert(end);
@@ -142,7 +142,11 @@ pub(crate) fn open_keys(node: &Node) -> BTreeSet<String> {
 }
 
 pub(crate) fn living(node: &Node) -> BTreeSet<NodeId> {
-    node.living().iter().map(|(member, _)| member.clone()).collect()
+    node.internals()
+        .living()
+        .iter()
+        .map(|(member, _)| member.clone())
+        .collect()
 }
 
 /// How long the alert of a new incident must have been open.
@@ -184,7 +188,7 @@ fn is_about_several(incident: &Incident) -> bool {
 
 /// A lasting member that is down, and whose alert is still to come.
 fn unreported_loss(node: &Node) -> Option<NodeId> {
-    let mesh = node.mesh()?;
+    let mesh = node.internals().mesh()?;
     let mut down = BTreeSet::from_iter(node.missing_members().into_iter().map(|member| member.node));
     for member in mesh.lives() {
         // The hosts of a lost zone get no alerts of their own.
@@ -218,7 +222,7 @@ fn is_ended_by_person(node: &Node, incident: &Incident) -> bool {
         true => incident.failing_nodes(),
         false => missing.into_iter().flatten().filter_map(|host| host.as_str()).collect(),
     };
-    let mut forgotten = node.mesh().map(Mesh::absent_lives).unwrap_or_default();
+    let mut forgotten = node.internals().mesh().map(Mesh::absent_lives).unwrap_or_default();
     forgotten.retain(|member| member.life == Life::Forgotten);
     let is_forgotten = |host: &&str| forgotten.iter().any(|member| member.node.as_str() == *host);
     let zone = incident
@@ -228,6 +232,7 @@ fn is_ended_by_person(node: &Node, incident: &Incident) -> bool {
         .filter(|_| kind_in(&incident.key) == Some(Kind::ZoneUnreachable));
     is_resolved(incident.alert_id())
         || node
+            .internals()
             .mesh()
             .zip(zone)
             .is_some_and(|(mesh, zone)| mesh.is_zone_forgotten(zone))

@@ -38,7 +38,7 @@ pub(super) fn report(sending: &Sending, notices: &[Notice], status: &DeliverySta
             nodes,
             attempts: u64::from(*status != SILENCED.into()),
             error_reason: reason.map(str::to_owned),
-            timestamp: sending.node.timestamp(),
+            timestamp: sending.node.internals().timestamp(),
         };
         if let Some(new) = told::add(kept, new) {
             publish(sending, alert_id, key, &new);

@@ -119,7 +119,7 @@ fn probe(sending: &Sending) -> Notice {
         source: "bellwether".to_owned(),
         node: sending.node.id().to_string(),
         context: Map::new(),
-        raised_at: sending.node.timestamp(),
+        raised_at: sending.node.internals().timestamp(),
         acknowledged_by: None,
     };
     Notice::new(Event::Resolve, incident)

@@ -142,6 +142,6 @@ fn evidence_of(incident: &Incident) -> Option<Evidence> {
 async fn find(node: &Node, evidence: &Evidence, permits: &Semaphore, deadline: Instant) -> Option<Vec<Logged>> {
     let _permit = timeout_at(deadline, permits.acquire()).await.ok()?;
     // The rights were checked when the endpoint was defined.
-    let caller = Access::open().authenticate(Credentials::Anonymous, node.timestamp());
+    let caller = Access::open().authenticate(Credentials::Anonymous, node.internals().timestamp());
     Some(evidence.find(node, &caller.ok()?, None, deadline).await.0)
 }

@@ -67,7 +67,10 @@ impl Unserved {
         let (before, now, mut found) = (std::mem::take(&mut self.0), node.uptime(), BTreeMap::new());
         for (name, expected) in unserved {
             let (since, last) = (before.get(&name).copied().unwrap_or(now), &expected.node);
-            let is_absent = node.mesh().is_some_and(|mesh| mesh.absent_members().contains(last));
+            let is_absent = node
+                .internals()
+                .mesh()
+                .is_some_and(|mesh| mesh.absent_members().contains(last));
             let (is_gone, advice) = match is_absent {
                 true => (false, format!("start {last}, or give the service to another node")),
                 false if shared.has_endpoint(&name) => (false, "let a node that collects alerts send to it".to_owned()),
@@ -76,7 +79,12 @@ impl Unserved {
                     format!("give the service to a node, or run `bellwether endpoints remove {name}`"),
                 ),
             };
-            let rank = node.living().iter().filter(|(other, _)| other < node.id()).count();
+            let rank = node
+                .internals()
+                .living()
+                .iter()
+                .filter(|(other, _)| other < node.id())
+                .count();
             let patience = if is_gone { MOVES_WITHIN } else { OVERDUE_AFTER };
             let is_long = now >= since + patience + turn(rank, TURN);
             if served.is_empty() || (!is_gone && has_due_page(inner, &name, &expected)) {

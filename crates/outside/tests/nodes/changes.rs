@@ -43,7 +43,8 @@ async fn an_endpoint_of_a_client_works_within_the_allowed_networks_and_survives_
 
     let (node, endpoints) = start("a", &lab, &network, &["10.0.0.0/8"]).await;
     let mut audit = node
-        .subscribe_at_once(Instance::Audit, Pattern::new("data_changes"))
+        .internals()
+        .subscribe_at_once(Instance::Audit, Pattern::new("data_changes"), None)
         .unwrap();
     assert!(endpoints.set(&name, shop(), "ops").await.unwrap());
     let Some(Delivery::Message(recorded)) = timeout(DEADLINE, audit.next()).await.unwrap() else {

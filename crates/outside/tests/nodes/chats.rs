@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bellwether::alerts::{NewSilence, Selector};
 use bellwether::catalogue::families::metrics::PerformanceMetric;
-use bellwether::metrics::{Threshold, ThresholdScope};
-use bellwether::{Draft, Instance, Node, ThresholdKind, ThresholdRule, Topic};
+use bellwether::metrics::{Threshold, ThresholdKind, ThresholdRule, ThresholdScope};
+use bellwether::{Draft, Instance, Node, Topic};
 use bellwether_outside::{Endpoints, Settings};
 use bellwether_tests::Lab;
 use serde_json::{Value, json};
@@ -271,9 +271,9 @@ async fn a_repeated_page_gives_the_time_of_a_value_whose_series_has_gone_silent(
     let stage = Stage::start().await;
     let mut rule = ThresholdRule::new("full", "used", ThresholdKind::Max);
     rule.critical = Some(90.0);
-    let (labels, scope) = (Default::default(), ThresholdScope::Node);
-    let threshold = Threshold { rule, labels, scope };
-    stage.node.metric_table().set(threshold).unwrap();
+    let scope = ThresholdScope::Node;
+    let threshold = Threshold { rule, scope };
+    stage.node.internals().metric_table().set(threshold).unwrap();
     let metric = PerformanceMetric::new("used", 97_u32, "percent");
     stage.node.publish_typed(&metric, None).unwrap();
     sleep(Duration::from_mins(20)).await;
@@ -427,11 +427,12 @@ async fn a_problem_is_called_over_only_when_it_has_no_alert_and_its_figure_alone
     stage.set("slack", &json!({"severity": "warning"})).await;
     let mut rule = ThresholdRule::new("full", "used", ThresholdKind::Max);
     (rule.warning, rule.critical) = (Some(75.0), Some(90.0));
-    let (labels, scope) = (Default::default(), ThresholdScope::Node);
+    let scope = ThresholdScope::Node;
     stage
         .node
+        .internals()
         .metric_table()
-        .set(Threshold { rule, labels, scope })
+        .set(Threshold { rule, scope })
         .unwrap();
     for percent in [80_u32, 91, 100, 80, 10] {
         for _ in 0..6 {

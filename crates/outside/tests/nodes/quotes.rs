@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::metrics::{Threshold, ThresholdScope};
-use bellwether::{Draft, Instance, Node, ThresholdKind, ThresholdRule, Topic};
+use bellwether::metrics::{Threshold, ThresholdKind, ThresholdRule, ThresholdScope};
+use bellwether::{Draft, Instance, Node, Topic};
 use bellwether_outside::{Endpoints, Settings};
 use bellwether_tests::Lab;
 use serde_json::{Value, json};
@@ -110,8 +110,8 @@ async fn a_threshold_on_errors_quotes_the_exception_of_the_newest_traceback() {
     let (node, _endpoints, network) = start(&lab).await;
     let mut rule = ThresholdRule::new("errors", "bellwether.log_errors", ThresholdKind::Max);
     rule.critical = Some(1.0);
-    let (labels, scope) = (Default::default(), ThresholdScope::Node);
-    node.metric_table().set(Threshold { rule, labels, scope }).unwrap();
+    let scope = ThresholdScope::Node;
+    node.internals().metric_table().set(Threshold { rule, scope }).unwrap();
     for key in ["size", "price"] {
         let frames = "Traceback (most recent call last):\n  File \"a.py\", line 1, in f";
         log(&node, "shop:error", &format!("{frames}\nKeyError: {key}"));

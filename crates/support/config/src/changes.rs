@@ -78,11 +78,7 @@ impl Config {
             changes.add("checks", self.checks != newer.checks, false);
         }
         changes.add("endpoints", self.endpoints != newer.endpoints, false);
-        changes.add(
-            "thresholds",
-            old.thresholds != new.thresholds || old.threshold_labels != new.threshold_labels,
-            false,
-        );
+        changes.add("thresholds", old.thresholds != new.thresholds, false);
         changes
     }
 

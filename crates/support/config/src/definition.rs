@@ -257,8 +257,6 @@ pub(crate) trait Given {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableLayer {
     values: BTreeMap<&'static str, Value>,
-    /// For the integration: the labels that thresholds select, by id. `ThresholdLayer` cannot get further fields.
-    pub(crate) threshold_labels: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Given for TableLayer {

@@ -253,12 +253,13 @@ impl Layer {
 
     fn take_thresholds(&mut self, source: &Source<'_>, list: &Entry<'_>) -> Result<Vec<ThresholdLayer>, ConfigError> {
         self.take_list(source, list, &tables(&list.path), |this, table| {
-            let threshold: ThresholdLayer = this.take_table(source, table, THRESHOLD)?;
+            let mut threshold: ThresholdLayer = this.take_table(source, table, THRESHOLD)?;
             for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
-                if let ("labels", Some(id)) = (entry.key, &threshold.id) {
+                if entry.key == "labels" {
                     for label in source.entries(entry.table()?, &format!("{}.", entry.path)) {
-                        let labels = this.integration.threshold_labels.entry(id.clone()).or_default();
-                        labels.insert(label.key.to_owned(), label.text_as(Texts::Verbatim)?);
+                        threshold
+                            .labels
+                            .insert(label.key.to_owned(), label.text_as(Texts::Verbatim)?);
                     }
                     this.origins.insert(entry.path, entry.origin);
                 }

@@ -234,12 +234,8 @@ pub struct IntegrationSettings {
     pub alerting: Alerting,
     /// Threshold rules for metrics, at most 256. Default none.
     pub thresholds: Vec<ThresholdRule>,
-    /// The labels that a series must have for a threshold to apply, by the id of the threshold. Default none.
-    pub threshold_labels: BTreeMap<String, BTreeMap<String, String>>,
     /// Tags of this host, such as `role` = `web`: at most 16, with 512 bytes together. Default none.
     pub tags: BTreeMap<String, String>,
-    #[doc(hidden)]
-    pub routes: BTreeMap<String, bellwether_message::views::Selector>,
     /// The proxy for webhooks and on-call services. Default none.
     pub proxy: ProxySettings,
     /// The URL that a node with an on-call service calls each minute while paging works. Default empty: none.
@@ -269,9 +265,7 @@ impl Default for IntegrationSettings {
             store_monitoring: BTreeMap::new(),
             alerting: Alerting::default(),
             thresholds: Vec::new(),
-            threshold_labels: BTreeMap::new(),
             tags: BTreeMap::new(),
-            routes: BTreeMap::new(),
             proxy: ProxySettings::default(),
             heartbeat_url: Secret::new(""),
         }

@@ -358,10 +358,7 @@ impl Layer {
             self.checks.entry(name).or_insert(check);
         }
         self.origins.fill_from(weaker.origins, &ours);
-        if self.thresholds.is_none() {
-            self.thresholds = weaker.thresholds;
-            self.integration.threshold_labels = weaker.integration.threshold_labels;
-        }
+        self.thresholds = self.thresholds.or(weaker.thresholds);
         self.endpoints = self.endpoints.or(weaker.endpoints);
         self.access = self.access.or(weaker.access);
         self

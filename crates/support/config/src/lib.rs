@@ -307,7 +307,6 @@ impl Config {
         config.integration.resources = layer.resources;
         config.integration.tags = layer.tags;
         config.checks = checks::resolve(layer.checks, &origins)?;
-        config.integration.threshold_labels = layer.integration.threshold_labels;
         thresholds::resolve(&mut config.integration, layer.thresholds.unwrap_or_default(), &origins)?;
         config.endpoints = endpoints::resolve(layer.endpoints.unwrap_or_default(), &origins)?;
         config.access = layer.access.map(|access| access.resolve(&origins)).transpose()?;

@@ -200,8 +200,8 @@ impl Lines<'_> {
         for (index, threshold) in config.integration.thresholds.iter().enumerate() {
             self.push("\n[[thresholds]]");
             self.settings(THRESHOLD, threshold, |key| threshold_key(index, key));
-            if let Some(labels) = config.integration.threshold_labels.get(&threshold.id) {
-                let labels = toml::Value::from(labels.clone()).to_string();
+            if !threshold.labels.is_empty() {
+                let labels = toml::Value::from(threshold.labels.clone()).to_string();
                 self.table_value(&threshold_key(index, "labels"), "labels", &labels);
             }
         }

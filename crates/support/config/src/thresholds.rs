@@ -23,7 +23,10 @@ pub const MAX_LABEL_BYTES: usize = 512;
 layer! {
     /// One threshold rule as a layer gave it. `None`: not given.
     #[derive(Clone, Debug, Default, PartialEq)]
-    pub struct ThresholdLayer(THRESHOLD, THRESHOLD_EXAMPLE, ThresholdRule) {}
+    pub struct ThresholdLayer(THRESHOLD, THRESHOLD_EXAMPLE, ThresholdRule) {
+        /// Only series with all of these labels. Empty: not given.
+        pub labels: BTreeMap<String, String>,
+    }
 
     /// Name of the rule in alerts, unique. Required.
     id: String = "write-latency" => id {};
@@ -141,6 +144,7 @@ pub(super) fn resolve(
         given.apply(THRESHOLD, &mut threshold, |key| {
             origins.setting(&threshold_key(index, key))
         })?;
+        threshold.labels = given.labels;
         settings.thresholds.push(threshold);
     }
     Ok(())
@@ -159,9 +163,7 @@ impl Config {
         let mut ids = BTreeMap::new();
         for (index, threshold) in thresholds.iter().enumerate() {
             self.check_characters(index, threshold)?;
-            if let Some(labels) = self.integration.threshold_labels.get(&threshold.id) {
-                check_labels(labels).map_err(|problem| self.refuse(index, "labels", problem))?;
-            }
+            check_labels(&threshold.labels).map_err(|problem| self.refuse(index, "labels", problem))?;
             self.check_ranges(THRESHOLD, threshold, |key| threshold_key(index, key))?;
             threshold
                 .check()

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use bellwether_text::pem::Pem;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, sign};
@@ -79,7 +78,7 @@ impl CertifiedKey {
             let [certificate, key] = self.files.clone();
             TlsError::Unusable(certificate, key, source)
         };
-        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(crate::provider()))
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .with_no_client_auth()
@@ -121,7 +120,7 @@ fn with_own_first(
     mut chain: Vec<CertificateDer<'static>>,
     key: &PrivateKeyDer<'static>,
 ) -> Vec<CertificateDer<'static>> {
-    let Ok(key) = default_provider().key_provider.load_private_key(key.clone_key()) else {
+    let Ok(key) = crate::provider().key_provider.load_private_key(key.clone_key()) else {
         return chain;
     };
     let is_own = |certificate: &CertificateDer<'static>| {

@@ -14,3 +14,13 @@ pub use self::certified_key::{CertifiedKey, TlsError};
 pub use self::dialler::{DialError, Dialler, HttpConnection, connect_tcp};
 #[cfg(feature = "tls")]
 pub use self::tls_client::TlsClient;
+
+/// The cryptography of all TLS connections.
+#[cfg(feature = "tls")]
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but builds with any C compiler: see DECISIONS"
+)]
+fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

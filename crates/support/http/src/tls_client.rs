@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bellwether_lock::Mutex;
 use bellwether_text::pem::Pem;
 use rustls::client::Resumption;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -109,7 +108,7 @@ impl TlsClient {
             Some(path) => roots_from_file(path, pem)?,
             None => system_roots()?,
         };
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(crate::provider()))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(roots)

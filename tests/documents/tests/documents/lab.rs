@@ -1,7 +1,8 @@
 //! Two linked nodes, and checks of the messages that a subscriber on one receives from the other.
 
 use bellwether::catalogue::{MessageType, all_types, type_of, types_named};
-use bellwether::{Delivery, Draft, Envelope, Instance, Node, NodeBuilder, Sent, Subscription};
+use bellwether::integration::Sent;
+use bellwether::{Delivery, Draft, Envelope, Instance, Node, NodeBuilder, Subscription};
 pub(crate) use bellwether_tests::deadline::until;
 use bellwether_tests::embedded::next_delivery;
 pub(crate) use bellwether_tests::embedded::{Lab, address, pattern, topic, wait_until_linked};
@@ -87,7 +88,7 @@ pub(crate) fn type_named(name: &str) -> &'static MessageType {
 }
 
 /// Checks that the integration helper has published a message.
-pub(crate) fn assert_published(outcome: bellwether::BroadcastOutcome) {
+pub(crate) fn assert_published(outcome: bellwether::integration::Outcome) {
     assert!(matches!(outcome, Ok(Sent::Published(_))), "{outcome:?}");
 }
 

@@ -1,6 +1,6 @@
 use std::future::poll_fn;
 
-use bellwether::SocketFactory;
+use bellwether::host::SocketFactory;
 use quinn::AsyncUdpSocket;
 use quinn::udp::{RecvMeta, Transmit};
 

@@ -150,7 +150,7 @@ impl Stage {
 
     pub(super) async fn until_disk_works(&self, node: usize) -> Result<(), String> {
         let works = async || {
-            let trouble = self.world.node(node).await?.0.disk_trouble();
+            let trouble = self.world.node(node).await?.0.internals().disk_trouble();
             trouble.is_none_or(|trouble| !trouble.stops_writes()).then_some(())
         };
         until("the node finds that its disk works again", PAUSE, works).await

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use bellwether::Secrets;
+use bellwether::config::Secrets;
 use bellwether_store::recorded_disk::RecordedDisk;
 
 use crate::fault::Damage;

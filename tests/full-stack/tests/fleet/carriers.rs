@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bellwether::Subscription;
 use bellwether::host::SocketFactory;
-use bellwether::{MemberState, Subscription};
+use bellwether::status::MemberState;
 use bellwether_full_stack::net::{Condition, HostSockets, Hosts, Impairment, address_of};
 use bellwether_full_stack::workloads::{Copies, ON_DISK};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -216,7 +217,7 @@ async fn strangers_at_the_tcp_port_get_nothing_and_keep_no_guest_out() {
 
     fleet.start(3).await;
     fleet.is_one_mesh_after("a second guest").await;
-    let secrets = bellwether::Secrets::new(["the secret of another simulated cluster, long enough"]).unwrap();
+    let secrets = bellwether::config::Secrets::new(["the secret of another simulated cluster, long enough"]).unwrap();
     for host in [1, 2] {
         fleet.node(host).replace_secrets(&secrets).unwrap();
     }
@@ -331,7 +332,7 @@ async fn voters_holders_and_relays_are_servers_although_an_office_has_more_hosts
         let node = fleet.node(host);
         ledgers.push(Ledger::create(node, &format!("of-n{host}"), Copies::Default).await);
         fleet.log(host, "line").await;
-        let of_feeds = node.mesh().unwrap().copy_holders(ON_DISK).unwrap();
+        let of_feeds = node.internals().mesh().unwrap().copy_holders(ON_DISK).unwrap();
         let relay = node.other_zones().remove(0).relay.unwrap();
         let duties = [fleet.holder_of(host), number(&of_feeds[0]), number(&relay)];
         assert!(duties.iter().all(|chosen| *chosen <= 2), "n{host}: {duties:?}");
@@ -346,7 +347,7 @@ async fn voters_holders_and_relays_are_servers_although_an_office_has_more_hosts
     }
     fleet.net.lift(router);
     sleep(MINUTE).await;
-    assert_eq!(fleet.node(1).mesh().unwrap().undialable(), BTreeSet::new());
+    assert_eq!(fleet.node(1).internals().mesh().unwrap().undialable(), BTreeSet::new());
 }
 
 #[tokio::test(start_paused = true)]

@@ -89,7 +89,7 @@ async fn a_lost_host_of_another_zone_does_not_count() {
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_out_of_reach_is_named_whether_it_is_cut_off_or_has_stopped() {
     let mut fleet = Fleet::of(&[""; 3]).await;
-    let out_of_reach = |fleet: &Fleet| fleet.node(1).mesh().unwrap().out_of_reach();
+    let out_of_reach = |fleet: &Fleet| fleet.node(1).internals().mesh().unwrap().out_of_reach();
     for others in [&[1][..], &[1, 2]] {
         assert_eq!(out_of_reach(&fleet), []);
         let cut = fleet.cut(others, &[3]);

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use bellwether::{Instance, MemberState, Pattern};
+use bellwether::status::MemberState;
+use bellwether::{Instance, Pattern};
 use tokio::time::{Instant, sleep};
 
 use crate::fleet::{Fleet, HEALED_WITHIN, Machine};

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Instance::{Audit, Logging};
+use bellwether::status::MemberState;
 use bellwether::subscriptions::{FeedPosition, SubscribeOptions};
-use bellwether::{
-    Delivery, Draft, Instance, MemberState, MessageId, Pattern, ReplayFrom, Subscription, Timestamp, Topic,
-};
+use bellwether::{Delivery, Draft, Instance, MessageId, Pattern, ReplayFrom, Subscription, Timestamp, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::rng::Rng;
 use bellwether_message::Source;
@@ -135,7 +134,7 @@ async fn a_stopped_host_that_has_published_nothing_in_a_period_is_not_missed() {
         for step in ["stopped", "restarted", "forgotten"] {
             match step {
                 "restarted" => fleet.restart(&[1, 2]).await,
-                "forgotten" => fleet.node(2).forget(&id(3)).await.unwrap(),
+                "forgotten" => drop(fleet.node(2).forget(&id(3)).await.unwrap()),
                 _ => {}
             }
             sleep(HEALED_WITHIN).await;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::config::Storage;
+use bellwether::host::Host;
 use bellwether::members::Kept;
 use bellwether::streams::StreamName;
-use bellwether::{Delivery, Draft, Host, Instance, Node, NodeId, Pattern, Subscription, Topic};
+use bellwether::{Delivery, Draft, Instance, Node, NodeId, Pattern, Subscription, Topic};
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use bellwether_full_stack::workloads::ON_DISK;
 use bellwether_full_stack::{clock, randomness};

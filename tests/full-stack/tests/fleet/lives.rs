@@ -209,14 +209,20 @@ async fn a_node_without_seeds_that_has_stopped_cleanly_is_ready_alone_but_create
 async fn the_version_of_an_absent_member_is_known_however_it_has_gone_and_to_hosts_that_never_saw_it() {
     let check = |fleet: &Fleet, absent: &[usize]| {
         for host in fleet.running() {
-            let mesh = fleet.node(host).mesh().unwrap();
+            let mesh = fleet.node(host).internals().mesh().unwrap();
             assert_eq!(
                 Vec::from_iter(mesh.absent_members().iter().map(number)),
                 absent,
                 "at n{host}"
             );
-            let before = [(0, 8), (u32::MAX, 0)].map(|release| mesh.may_have_member_before(release));
-            assert_eq!(before, [false, true], "at n{host}");
+            for member in mesh.lives() {
+                let version = mesh.version_of(&member.node, member.epoch);
+                assert_eq!(
+                    version.as_deref(),
+                    Some(env!("CARGO_PKG_VERSION")),
+                    "{member:?} at n{host}"
+                );
+            }
         }
     };
     let mut fleet = Fleet::plan(&["fra", "fra", "fra", "nyc", "fra"]);

@@ -84,14 +84,14 @@ async fn a_check_a_stop_and_forget_name_the_same_work_also_after_a_restart_of_al
     }
     sleep(2 * HEALED_WITHIN).await;
     assert_eq!(losses(fleet.node(1), 3), "");
-    assert_eq!(counts(&fleet.node(2).forget_and_list(&id(3)).await.unwrap()), work);
+    assert_eq!(counts(&fleet.node(2).forget(&id(3)).await.unwrap()), work);
     sleep(HEALED_WITHIN).await;
     assert_one_alert(
         &fleet,
         3,
         &["not done: 20", "not published: 3", "groups rewind couriers"],
     );
-    assert_eq!(fleet.node(1).forget_and_list(&id(3)).await.unwrap(), []);
+    assert_eq!(fleet.node(1).forget(&id(3)).await.unwrap(), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,7 +158,7 @@ async fn the_members_report_a_crashed_ephemeral_node_and_a_node_that_was_forgott
     sleep(HEALED_WITHIN).await;
     fleet.lose_power(&[4, 5]).await;
     // As a node of an earlier release does it, which knows no inventories.
-    fleet.node(2).mesh().unwrap().forget(&id(3)).await.unwrap();
+    fleet.node(2).internals().mesh().unwrap().forget(&id(3)).await.unwrap();
     sleep(3 * HEALED_WITHIN).await;
     assert_one_alert(&fleet, 3, &["is forgotten", "about 20"]);
     assert_eq!(losses(fleet.node(1), 4), "", "it may still come back");
@@ -171,7 +171,7 @@ async fn the_members_report_a_crashed_ephemeral_node_and_a_node_that_was_forgott
 async fn a_dead_letter_on_disk_is_reported_and_does_not_keep_a_node_from_retiring() {
     let mut fleet = Fleet::of(&[""; 2]).await;
     let node = fleet.node(2);
-    node.keep_on_disk(Instance::Events).await.unwrap();
+    node.internals().keep_on_disk(Instance::Events).await.unwrap();
     let settings = GroupSettings::new(Instance::Events, [Pattern::new("t").unwrap()]);
     node.set_group(&mail(), settings).unwrap();
     fleet.publish(2, "a letter");

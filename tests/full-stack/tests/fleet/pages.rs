@@ -131,7 +131,7 @@ async fn a_host_that_is_cut_off_is_one_incident_and_only_its_own_subscribers_hea
         let mut open = fleet.open_alerts(1);
         open.sort();
         assert_eq!(open, ["node_failure:n1", "stream_away:of-n2"]);
-        assert_eq!(fleet.node(1).missing_nodes(), [2, 3, 4, 5].map(id));
+        assert_eq!(fleet.node(1).internals().missing_nodes(), [2, 3, 4, 5].map(id));
         assert_eq!(told(&mut inside), each("node_failure", 2..=5));
         fleet.net.lift(cut);
         assert_eq!(pager.after(&fleet, 2 * CALM_WITHIN).await.len(), cuts);
@@ -243,7 +243,8 @@ async fn six_hosts_that_are_lost_together_page_once_until_all_are_back_or_forgot
     }
     assert_eq!(pager.after(&fleet, CALM_WITHIN).await, ["nodes_lost:mesh"]);
     assert_eq!(fleet.open_alerts(1).len(), 5, "{:?}", fleet.open_alerts(1));
-    assert_eq!(fleet.node(12).forget_down().await, [5, 6, 7, 9].map(id));
+    let forgotten = fleet.node(12).forget_down().await;
+    assert_eq!(Vec::from_iter(forgotten.into_keys()), [5, 6, 7, 9].map(id));
     assert_eq!(pager.after(&fleet, CALM_WITHIN).await, ["nodes_lost:mesh"]);
     fleet.has_no_alert();
 }
@@ -257,7 +258,7 @@ async fn one_command_ends_the_alerts_about_most_of_a_fleet() {
     assert_eq!(fleet.node(2).forget_down().await.len(), 7);
     assert_eq!(pager.after(&fleet, CALM_WITHIN).await.len(), 1);
     fleet.has_no_alert();
-    assert_eq!(fleet.node(3).missing_nodes(), []);
+    assert_eq!(fleet.node(3).internals().missing_nodes(), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -343,7 +344,7 @@ async fn a_lane_is_dialed_until_it_is_open_although_its_only_user_has_given_up()
     const QUESTION: Subject<bool, bool> = Subject::new("test", Lane::Bulk).within(Duration::from_millis(500));
     let (fleet, mut pager) = (Fleet::of(&[""; 3]).await, Pager::default());
     let firewall = new_firewall(&fleet, 3);
-    let mesh = fleet.node(1).mesh().unwrap();
+    let mesh = fleet.node(1).internals().mesh().unwrap();
     assert!(mesh.ask(&QUESTION, fleet.node(3).id(), &true).await.is_err());
     assert_eq!(pager.after(&fleet, SIX_MINUTES).await, ["link_missing:n1:n3"]);
     fleet.net.lift(firewall);

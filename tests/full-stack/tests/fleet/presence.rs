@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::presence::{Data, Entered, Room, Watcher};
-use bellwether::{Instance, MemberState, Topic};
+use bellwether::status::MemberState;
+use bellwether::{Instance, Topic};
 use bellwether_full_stack::rng::Rng;
 use bellwether_lock::Mutex;
 use serde_json::{Value, json};
@@ -117,7 +118,13 @@ impl Story {
 
     fn watch(&mut self, host: usize) {
         for number in 0..ROOMS {
-            let watcher = self.fleet.node(host).presence().watch(&room(number), None).unwrap();
+            let watcher = self
+                .fleet
+                .node(host)
+                .internals()
+                .presence()
+                .watch(&room(number), None)
+                .unwrap();
             self.watchers.insert((host, number), Following::new(watcher));
         }
     }
@@ -125,7 +132,12 @@ impl Story {
     fn enter(&mut self, host: usize, number: usize, name: &str) {
         self.last_tab += 1;
         let data = Data::parse(&json!({"tab": self.last_tab}).to_string()).unwrap();
-        let entered = self.fleet.node(host).presence().enter(room(number), name, data);
+        let entered = self
+            .fleet
+            .node(host)
+            .internals()
+            .presence()
+            .enter(room(number), name, data);
         self.tabs.push(Tab {
             host,
             room: number,
@@ -195,7 +207,13 @@ impl Story {
         for ((host, number), following) in &self.watchers {
             let truth = self.truth(*host, *number);
             assert_eq!(following.known(), truth, "room {number} at n{host} after {event}");
-            let mut asking = self.fleet.node(*host).presence().watch(&room(*number), None).unwrap();
+            let mut asking = self
+                .fleet
+                .node(*host)
+                .internals()
+                .presence()
+                .watch(&room(*number), None)
+                .unwrap();
             let mut listed = Known::default();
             listed.apply(asking.next().await.by_person().get());
             assert_eq!(listed, truth, "a new list of room {number} at n{host} after {event}");

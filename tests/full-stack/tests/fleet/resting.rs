@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::MemberState;
+use bellwether::status::MemberState;
 use bellwether_full_stack::net::Impairment;
 use tokio::time::sleep;
 

@@ -34,7 +34,7 @@ impl Fleet {
             let absent = lives.filter(|member| !member.life.runs());
             let absent = Vec::from_iter(absent.map(|member| (number(&member.node), member.life)));
             assert_eq!(absent, expected, "at n{at}");
-            let incomplete = self.node(at).mesh().unwrap().absent_members();
+            let incomplete = self.node(at).internals().mesh().unwrap().absent_members();
             assert_eq!(
                 incomplete,
                 Vec::from_iter(expected.iter().map(|(host, _)| id(*host))),
@@ -138,7 +138,11 @@ async fn a_subscriber_hears_of_each_return_once_after_most_hosts_were_lost() {
     let mut fleet = Fleet::of(&[""; 3]).await;
     let subscribe = |instance, topic| {
         let patterns = [Pattern::new(topic).unwrap()];
-        fleet.node(1).subscribe_at_once(instance, patterns).unwrap()
+        fleet
+            .node(1)
+            .internals()
+            .subscribe_at_once(instance, patterns, None)
+            .unwrap()
     };
     let subscriptions = [
         (subscribe(Instance::Lifecycle, "node_lifecycle"), 4),

@@ -24,7 +24,7 @@ impl Fleet {
 
     /// The steps of the week that have values, and the missing nodes.
     async fn depths(&self, host: usize) -> String {
-        let (trends, names) = (self.node(host).trends(), vec!["depth".to_owned()]);
+        let (trends, names) = (self.node(host).internals().trends(), vec!["depth".to_owned()]);
         let steps = Steps::covering(
             trends.now().before(Duration::from_hours(7 * 24)),
             None,

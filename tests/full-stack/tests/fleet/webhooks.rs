@@ -126,7 +126,8 @@ impl Shop {
     /// Publishes orders, perhaps with a delay, and returns their texts.
     async fn order(&self, host: usize, count: u64, delay: Option<Duration>) -> Vec<String> {
         let node = self.fleet.node(host);
-        let texts = Vec::from_iter((0..count).map(|nth| format!("n{host} {} {delay:?} {nth}", node.timestamp())));
+        let texts =
+            Vec::from_iter((0..count).map(|nth| format!("n{host} {} {delay:?} {nth}", node.internals().timestamp())));
         for text in &texts {
             let draft = Draft::new(Topic::new("orders").unwrap(), "new").text(text.clone());
             if let Some(delay) = delay {

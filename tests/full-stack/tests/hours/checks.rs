@@ -5,9 +5,9 @@ use std::fmt::Debug;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bellwether::alerts::Severity;
+use bellwether::Node;
+use bellwether::alerts::{AlertState, Severity};
 use bellwether::catalogue::alert::PAGED_AS;
-use bellwether::{AlertState, Node};
 use bellwether_access::Access;
 use bellwether_gateway::Gateway;
 use bellwether_lock::Mutex;
@@ -168,7 +168,7 @@ fn check_pager(pager: &Pager, truth: &Truth) -> Result<(), String> {
 fn check_known_problems(node: &Node, pager: &Pager) -> Result<(), String> {
     let mut due = node.alerts().open();
     due.retain(|alert| {
-        let is_old = node.timestamp().since(alert.raised_at) >= Duration::from_mins(1);
+        let is_old = node.internals().timestamp().since(alert.raised_at) >= Duration::from_mins(1);
         is_old && alert.severity >= Severity::Error && !alert.context.contains_key(PAGED_AS)
     });
     let missed = &BTreeSet::from_iter(due.into_iter().map(|alert| alert.key)) - &pager.open();

@@ -208,7 +208,7 @@ fn a_restarted_sender_does_not_repeat_an_alert_that_has_ended() {
 }
 
 fn is_end(scene: &Scene, request: &Value) -> bool {
-    let now = scene.fleet.node(scene.fleet.running()[0]).timestamp();
+    let now = scene.fleet.node(scene.fleet.running()[0]).internals().timestamp();
     match request[0]["endsAt"].as_str() {
         Some(end) => end.parse::<Timestamp>().unwrap() <= now,
         None => request["event_action"] == "resolve",

@@ -154,7 +154,7 @@ pub(crate) const CLOSED: (usize, bool) = (1, false);
 fn a_planned_silence_outlasts_a_blackout_and_what_still_fails_pages_at_its_end() {
     play(async |site| {
         let planned = NewSilence::new(select().tag("role", "web"), 14 * MINUTE, "new kernel");
-        let planned = planned.starting_at(site.fleet.node(1).timestamp().after(3 * MINUTE));
+        let planned = planned.starting_at(site.fleet.node(1).internals().timestamp().after(3 * MINUTE));
         site.silences(1).add(planned, "ann").await.unwrap();
         site.kill(&HOSTS).await;
         site.start(&HOSTS).await;

@@ -220,7 +220,7 @@ impl Stage {
         sleep(MINUTE / 2).await;
         if self.truth.troubles().contains(&Trouble::Raid) {
             let host = self.any_host();
-            let ends_at = self.fleet.node(host).timestamp().after(4 * MINUTE);
+            let ends_at = self.fleet.node(host).internals().timestamp().after(4 * MINUTE);
             let report = json!([{"labels": {"alertname": "Raid"}, "endsAt": ends_at}]).to_string();
             let (alerts, _) = ReceivedAlert::read(report.as_bytes()).unwrap();
             self.endpoints[&host].0.receive_alerts(&alerts).unwrap();

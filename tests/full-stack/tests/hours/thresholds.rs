@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use bellwether::alerts::Selector;
+use bellwether::alerts::{AlertState, Selector};
 use bellwether::catalogue::families::metrics::PerformanceMetric;
-use bellwether::metrics::{Threshold, ThresholdScope};
-use bellwether::{AlertState, Draft, Instance, ThresholdKind, ThresholdRule, Topic};
+use bellwether::metrics::{Threshold, ThresholdKind, ThresholdRule, ThresholdScope};
+use bellwether::{Draft, Instance, Topic};
 use bellwether_full_stack::rng::Rng;
 use serde_json::json;
 use tokio::time::sleep;
@@ -20,14 +20,18 @@ const EMPTY: [(&str, u32); 2] = [("sms", 1), ("mail", 1)];
 impl Site {
     /// Sets a critical limit of 100. `rule` is `ID METRIC`, and the labels that it selects.
     async fn watch(&self, at: usize, scope: ThresholdScope, rule: &str) {
-        let (words, table) = (Vec::from_iter(rule.split(' ')), self.fleet.node(at).metric_table());
+        let (words, table) = (
+            Vec::from_iter(rule.split(' ')),
+            self.fleet.node(at).internals().metric_table(),
+        );
         let labels = words.iter().filter_map(|word| word.split_once('='));
         let labels = labels
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
         let mut rule = ThresholdRule::new(words[0], words[1], ThresholdKind::Max);
         rule.critical = Some(100.0);
-        table.set(Threshold { rule, labels, scope }).unwrap();
+        rule.labels = labels;
+        table.set(Threshold { rule, scope }).unwrap();
         table.confirm(words[0]).await;
     }
 
@@ -190,7 +194,7 @@ fn a_value_through_another_node_counts_and_a_deleted_threshold_ends_its_alert() 
 
         site.depths(4, &FULL, 1).await;
         site.kill(&[4]).await;
-        let table = site.fleet.node(1).metric_table();
+        let table = site.fleet.node(1).internals().metric_table();
         table.remove_from_mesh("deep");
         assert_eq!(table.confirm("deep").await.missing, [id(4)]);
         sleep(MINUTE).await;
@@ -199,7 +203,7 @@ fn a_value_through_another_node_counts_and_a_deleted_threshold_ends_its_alert() 
         sleep(2 * MINUTE).await;
         assert_eq!(site.duty(DEEP), (3, false));
         site.start(&[4]).await;
-        assert_eq!(site.fleet.node(4).metric_table().thresholds(), []);
+        assert_eq!(site.fleet.node(4).internals().metric_table().thresholds(), []);
     });
 }
 

@@ -10,7 +10,7 @@ async fn sell_once(node: &Node, first_sent: Option<Instant>) -> &'static str {
     let (draft, key) = (sale(1), Some("sale-1"));
     let first_sent = first_sent.map(|at| at.elapsed());
     let attempt = Attempt { key, first_sent };
-    match node.search_elsewhere(AUDIT, &draft, attempt, false).await {
+    match node.internals().search_elsewhere(AUDIT, &draft, attempt, false).await {
         Ok(Searched::New(_under_way)) => {
             node.publish_once(AUDIT, &draft, attempt).unwrap();
             "published"
@@ -24,7 +24,7 @@ async fn sell_once(node: &Node, first_sent: Option<Instant>) -> &'static str {
 async fn restart_the_others(hosts: &mut Hosted) {
     for host in [1, 3] {
         hosts.restart(host, false).await;
-        let joined = hosts.node(host).mesh().unwrap().joined();
+        let joined = hosts.node(host).internals().mesh().unwrap().joined();
         timeout(WITHIN, joined).await.unwrap();
     }
 }

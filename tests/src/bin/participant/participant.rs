@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
-use bellwether::{Instance, MemberState, Node, NodeId, Pattern};
+use bellwether::status::MemberState;
+use bellwether::{Instance, Node, NodeId, Pattern};
 use bellwether_history::Kind;
 use bellwether_tests::Recorder;
 use bellwether_tests::participant::{MemberSeen, Order, Reading, Setup};
@@ -125,7 +126,7 @@ impl Participant {
         let unconfirmed = live.not_yet.iter().map(|node| node.as_str().into()).collect();
         self.recorder.write(Kind::SubscribeOk { sub, unconfirmed });
         if !live.is_complete() {
-            let (confirmed, recorder) = (self.node.became_live(&subscription), self.recorder.clone());
+            let (confirmed, recorder) = (self.node.internals().became_live(&subscription), self.recorder.clone());
             tokio::spawn(async move {
                 confirmed.await;
                 for node in live.not_yet {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bellwether::{Draft, MessageId, Node, PublishWaitingError, Topic};
+use bellwether::publishing::PublishWaitingError;
+use bellwether::{Draft, MessageId, Node, Topic};
 use bellwether_history::Kind;
 use bellwether_lock::Mutex;
 use bellwether_tests::clock::now_ns;

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, MutexGuard};
 
-use bellwether::{Delivery, Source, Subscription};
+use bellwether::messages::Source;
+use bellwether::{Delivery, Subscription};
 use bellwether_history::{Feed, Kind};
 use bellwether_lock::Mutex;
 use bellwether_tests::participant::Reading;

@@ -1,6 +1,7 @@
 //! Counts the deliveries to a subscription.
 
-use bellwether::{Gap, Source};
+use bellwether::Gap;
+use bellwether::messages::Source;
 use bellwether_tests::benchmark::percentile;
 use bellwether_tests::clock::now_ns;
 use bellwether_tests::participant::{Feed, Latency, ReceivedFeeds};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bellwether::{MemberState, Node};
+use bellwether::Node;
+use bellwether::status::MemberState;
 use bellwether_history::Kind;
 use bellwether_tests::Recorder;
 use tokio::time::{Duration, interval};

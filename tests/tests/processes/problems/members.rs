@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use bellwether_tests::Lab;
-use bellwether_tests::environment::{last_release, own_version, version_of};
+use bellwether_tests::environment::{last_release, own_version, refused_release, version_of};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -141,6 +141,21 @@ pub(super) async fn one_is_not_upgraded(mut stage: Stage) {
     check(&mut stage, "versions_differ:mesh", async |stage| {
         stage.host("a").command = Box::new(|node| node);
         stage.restart("a").await;
+    })
+    .await;
+}
+
+pub(super) async fn one_is_too_old(mut stage: Stage) {
+    let Some(old) = refused_release() else { return };
+    stage.join("w a").await;
+    stage.host("c").command = Box::new(move |node| node.program(&old));
+    stage.start("c").await;
+    // The driver would ask each node on the stage.
+    let mut refused = stage.take("c");
+    check(&mut stage, "node_too_old:mesh", async |stage| {
+        refused.terminate().await;
+        stage.host("c").command = Box::new(|node| node);
+        stage.join("c").await;
     })
     .await;
 }

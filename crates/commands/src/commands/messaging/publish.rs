@@ -167,7 +167,7 @@ impl Publish {
         let client = self.node.connect().await?;
         client.reach().await?;
         let draft = self.with_payload(template, payload);
-        // Not from the answer: earlier releases give no warning, and the client has none for a delayed message.
+        // Not from the answer: the client has no warning for a delayed message.
         let own_warning = look_alike_warning(self.instance(), &draft);
         print_warnings(own_warning.map(str::to_owned));
         let assurance = self.assurance.assurance();

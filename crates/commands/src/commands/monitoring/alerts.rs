@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bellwether::MAX_ALERT_ID_BYTES;
+use bellwether::alerts::MAX_ALERT_ID_BYTES;
 use bellwether_client::Path;
 use bellwether_message::{DEFAULT_EVENT, Instance, SubscriptionScope, Timestamp};
 use bellwether_problems::words::shortened;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bellwether::config::thresholds::check_labels;
-use bellwether::{ThresholdKind, ThresholdRule};
+use bellwether::metrics::{ThresholdKind, ThresholdRule};
 use bellwether_client::Path;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};

@@ -9,8 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use bellwether::Layer;
-use bellwether::config::DEFAULT_HTTP;
+use bellwether::config::{DEFAULT_HTTP, Layer};
 use bellwether_client::NodeAddress;
 use bellwether_http::{Dialler, TlsClient, connect_tcp};
 use bellwether_text::expand_home;

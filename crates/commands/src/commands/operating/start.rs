@@ -23,8 +23,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use bellwether::config::{Origin, host_name};
+use bellwether::messages::Epoch;
 use bellwether::status::{MemberState, Readiness};
-use bellwether::{Config, Epoch, Node, StartError};
+use bellwether::{Config, Node, StartError};
 use bellwether_gateway::{Control, ControlRequest, Stop};
 use bellwether_outside::Endpoints;
 use bellwether_store::{OsDisk, layout};
@@ -170,7 +171,7 @@ async fn run_node(
         let node = started.context("cannot start the node")?;
         let refused = run_epoch(&settings, config, node, bound, &mut signals, &mut hangups).await?;
         let Some(refused) = refused else { return Ok(()) };
-        match refused.node.newer_epoch() {
+        match refused.node.internals().newer_epoch() {
             Some(newer) => tracing::warn!(
                 %newer,
                 "peers know a newer epoch of this node, so its clock was ahead at an earlier start; starting again above it"
@@ -197,9 +198,9 @@ async fn give_memory_back() {
 /// `above`: a newer epoch, and the node that peers have refused because of it.
 async fn start_node(config: &Config, traces: &Traces, above: Option<(Epoch, &Node)>) -> Result<Node, StartError> {
     match above {
-        Some((newer, refused)) => Node::start_above(config.clone(), newer, refused).await,
+        Some((newer, refused)) => bellwether::Internals::start_above(config.clone(), newer, refused).await,
         None if traces.is_on() => Node::start(config.clone()).await,
-        None => Node::start_without_spans(config.clone()).await,
+        None => bellwether::Internals::start_without_spans(config.clone()).await,
     }
 }
 
@@ -207,7 +208,7 @@ async fn start_node(config: &Config, traces: &Traces, above: Option<(Epoch, &Nod
 async fn start_again(config: &Config, traces: &Traces, refused: &Node) -> Result<Node, StartError> {
     let deadline = Instant::now() + PORT_FREE_WITHIN;
     loop {
-        match start_node(config, traces, refused.newer_epoch().zip(Some(refused))).await {
+        match start_node(config, traces, refused.internals().newer_epoch().zip(Some(refused))).await {
             Err(StartError::Mesh(err)) if Instant::now() < deadline => {
                 tracing::debug!(%err, "cannot start again yet; will retry");
                 sleep(PORT_RETRY_INTERVAL).await;
@@ -303,7 +304,7 @@ async fn run_epoch(
             (mode, signals_to_abort, Ok(None))
         }
         StopReason::NodeFailed(reason) => {
-            if node.newer_epoch().is_none() && !node.mesh().is_some_and(|mesh| mesh.is_spoilt()) {
+            if !needs_new_epoch(&node) {
                 return Err(anyhow!(reason).context("the node has failed").into());
             }
             let config = reloader.current;
@@ -333,6 +334,12 @@ async fn run_epoch(
     }
     stopped?;
     outcome
+}
+
+/// Whether a node has failed only because it cannot go on in its epoch.
+fn needs_new_epoch(node: &Node) -> bool {
+    let internals = node.internals();
+    internals.newer_epoch().is_some() || internals.mesh().is_some_and(|mesh| mesh.is_spoilt())
 }
 
 fn stop_at_signal(settings: &Settings) -> Stop {
@@ -370,7 +377,7 @@ async fn process_requests(
     reloader: &mut Reloader,
 ) -> Stop {
     reloader.keys.follow(reloader.settings.key_file());
-    let mut expiries = reloader.node.interval(EXPIRIES_EVERY);
+    let mut expiries = reloader.node.internals().interval(EXPIRIES_EVERY);
     loop {
         tokio::select! {
             // Without an HTTP listener there are no requests, and this branch is disabled.
@@ -414,7 +421,7 @@ async fn notify_ready(node: &Node, systemd: &Systemd) -> Infallible {
         let is_alone = || !node.members().iter().any(|member| member.state == MemberState::Alive);
         if has_notified {
             sleep(EXTEND_START_EVERY).await;
-        } else if began.elapsed() >= READY_WITHIN && (is_alone() || node.address_problem().is_some()) {
+        } else if began.elapsed() >= READY_WITHIN && (is_alone() || node.internals().address_problem().is_some()) {
             systemd.ready("serving clients; still looking for other nodes").await;
             has_notified = true;
         } else if extended_at.elapsed() >= EXTEND_START_EVERY && !is_alone() {

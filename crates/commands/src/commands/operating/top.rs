@@ -14,7 +14,7 @@ use anyhow::Context;
 use bellwether_client::Client;
 use bellwether_message::Severity;
 use bellwether_message::views::HostList;
-use bellwether_message::views::report::NodeReport;
+use bellwether_message::views::Snapshot;
 use bellwether_problems::{Check, Facts, Lists, Roster, judge};
 use clap::Args;
 use ratatui::DefaultTerminal;
@@ -107,7 +107,7 @@ impl Top {
         const MESH: &str = "/v1/mesh?format=json";
         #[derive(Default, Deserialize)]
         struct Reported {
-            snapshots: Vec<NodeReport>,
+            snapshots: Vec<Snapshot>,
         }
 
         let path = match view {
@@ -130,7 +130,7 @@ impl Top {
         let facts = Facts {
             reports: snapshots
                 .into_iter()
-                .map(|report| (report.snapshot.node.clone(), report))
+                .map(|report| (report.node.clone(), report))
                 .collect(),
             roster: lists.or_unread(Check::Members, roster),
             lists,

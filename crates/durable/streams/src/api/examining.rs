@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bellwether_mesh::living;
+use bellwether_mesh::{Feature, living};
 use bellwether_message::NodeId;
 
 use super::Streams;
@@ -52,7 +52,7 @@ impl Streams {
         });
         let lacks_vote = |other: &&NodeId| match *other == node.own() {
             true => !node.may_vote(),
-            false => node.votes(other) == Some(false),
+            false => node.has_role(other, Feature::StreamVotes) == Some(false),
         };
         let without_votes = Vec::from_iter([&info.home].into_iter().chain(&info.holders).filter(lacks_vote));
         info.examined().failover(info.term, voters.collect(), &without_votes)

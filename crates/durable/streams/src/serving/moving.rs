@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{living, on_disk};
+use bellwether_mesh::{Feature, living, on_disk};
 use bellwether_message::{Instance, NodeId};
 use bellwether_store::DiskTrouble;
 use tokio::time::{sleep, timeout};
@@ -62,7 +62,8 @@ impl Serving {
             return Ok(stream.copying.definition.borrow().clone());
         }
         let known = stream.copying.definition.borrow().clone();
-        if known.has_elections() && known.voter(&to).is_none() && self.node.votes(&to) != Some(true) {
+        let may_vote = self.node.has_role(&to, Feature::StreamVotes) == Some(true);
+        if known.has_elections() && known.voter(&to).is_none() && !may_vote {
             let why = format!("`{to}` may not vote: turn its `stream_votes` on, or lower `copies` to 1 first");
             return Err(MoveError::Failed(why));
         }

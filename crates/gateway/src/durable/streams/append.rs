@@ -12,8 +12,9 @@ use std::num::NonZeroU16;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use bellwether::messages::ContentType;
 use bellwether::streams::{Append, AppendError, Expect, MAX_APPENDED};
-use bellwether::{ContentType, Draft, Instance};
+use bellwether::{Draft, Instance};
 use bellwether_delivery::{Assurance, OptionText, PublishOptions, Reason, Refusal, without_byte_order_mark};
 use serde::{Deserialize, Serialize};
 

@@ -92,7 +92,7 @@ pub(crate) async fn read(
         next: ReusableBoxFuture::new(next(reader, api.node.clone())),
         after,
         lineage: None,
-        reach: Changes::new(api.node.watch_reach()),
+        reach: Changes::new(api.node.internals().watch_reach()),
         is_cut_off: false,
         node: api.node.clone(),
         streams,
@@ -238,7 +238,7 @@ async fn next(mut reader: StreamReader, node: Node) -> Read {
 /// Memory for the next read, and the number of messages that fit. A client that reads slowly must not keep a page that others
 /// wait for.
 async fn reserve_read(node: &Node, refused: Option<ReadRoom>) -> (usize, ReadRoom) {
-    let (pool, message_bytes) = (&node.client_memory().output, max_payload_bytes(node));
+    let (pool, message_bytes) = (&node.internals().client_memory().output, max_payload_bytes(node));
     if let Some(mut room) = refused {
         room.wait_for_large().await;
         return (1, room);

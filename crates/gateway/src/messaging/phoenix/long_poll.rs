@@ -137,7 +137,7 @@ fn check_listener(peer: Transport) -> Result<(), Refusal> {
 /// balancer, the session may be at another node.
 async fn exchange(api: &Api, token: &str, lines: Option<&[u8]>) -> Response {
     let node = &api.node;
-    let answer = match holder_of(node, token).zip(node.mesh()) {
+    let answer = match holder_of(node, token).zip(node.internals().mesh()) {
         Some((holder, mesh)) => {
             let question = match lines {
                 Some(lines) => [token.as_bytes(), b"\n", lines].concat(),
@@ -152,12 +152,12 @@ async fn exchange(api: &Api, token: &str, lines: Option<&[u8]>) -> Response {
     if answer.len() <= SMALL_BYTES {
         return response(answer);
     }
-    let pool = &node.client_memory().output;
+    let pool = &node.internals().client_memory().output;
     let (before, parts) = (pool.used(), share_equal(&answer).into_iter());
     // Another node has sent this answer without asking for memory, and cannot send it again.
     let is_relayed = holder_of(node, token).is_some();
     if is_relayed && !pool.admits(Need::SMALL) && pool.used() > before + 2 * SMALL_BYTES {
-        node.client_memory().closed.add(1);
+        node.internals().client_memory().closed.add(1);
         return response(ended(Ended { code: None }));
     }
     let length = [(header::CONTENT_LENGTH, answer.len())];
@@ -254,7 +254,7 @@ fn response(answer: Vec<u8>) -> Response {
 impl PollSessions {
     /// Answers the nodes that pass on requests of clients.
     pub(crate) fn answer_nodes(&self, node: &Node) {
-        let Some(mesh) = node.mesh() else { return };
+        let Some(mesh) = node.internals().mesh() else { return };
         let sessions = self.clone();
         mesh.answer(&POLL, move |Raw(question)| {
             let sessions = sessions.clone();

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use bellwether::messages::{ContentType, MessageJson};
 use bellwether::presence::Update;
-use bellwether::{ContentType, Delivery, Envelope, MessageJson};
+use bellwether::{Delivery, Envelope};
 use bellwether_delivery::{Inserted, Message, write_base64, write_payload};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};

@@ -12,7 +12,8 @@ use std::num::NonZeroU16;
 
 use bellwether::catalogue::{MessageType, type_of};
 use bellwether::event_types::NEWEST;
-use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, Topic};
+use bellwether::messages::{ContentType, DEFAULT_EVENT};
+use bellwether::{Draft, Headers, Topic};
 use bellwether_delivery::{Publication, Reason, Refusal, check_destination, with_publish_options};
 use bellwether_text::excerpt;
 use serde::Deserialize;

@@ -353,7 +353,8 @@ fn parse_push(
     if let Some(topic) = channel.topic.as_ref().filter(|topic| is_typed && !topic.is_reserved()) {
         session.caller().may_publish(channel.instance, topic.as_str())?;
     }
-    let typed = |message_type, payload, topic| Ok(node.draft_payload(message_type, payload, Some(topic))?);
+    let typed =
+        |message_type, payload, topic| Ok(node.internals().draft_payload(message_type, payload, Some(topic))?);
     publication::parse(channel, event, payload, typed)
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use bellwether::messages::Epoch;
 use bellwether::presence::Update;
 use bellwether::work::Job;
-use bellwether::{Delivery, Envelope, Epoch, NodeId};
+use bellwether::{Delivery, Envelope, NodeId};
 use bellwether_delivery::{Inserted, JobJson, PublishReceipt, Refusal, ResumeToken, Subscribed, notice, write_message};
 use bellwether_message::json::JsonWriter;
 use bellwether_message::views::member_list::MemberList;

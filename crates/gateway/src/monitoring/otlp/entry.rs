@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use bellwether::catalogue::families::logging::LogEntry;
 use bellwether::catalogue::log_record::{LEVEL_ABSENT, UNKNOWN_SERVICE};
 use bellwether::catalogue::{self, Message};
-use bellwether::{Draft, Node, TRACEPARENT, Timestamp};
+use bellwether::messages::TRACEPARENT;
+use bellwether::{Draft, Node, Timestamp};
 use bellwether_delivery::{Reason, Refusal};
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue};
@@ -45,7 +46,9 @@ impl Emitter {
         let topic = parse_topic(&format!("logs:{service}:{}", level_of(&record)))?;
         let ids = hex_id(&record.trace_id, 16).zip(hex_id(&record.span_id, 8));
         let parent = ids.map(|(trace, span)| format!("00-{trace}-{span}-{:02x}", record.flags & 0xff));
-        let mut draft = node.draft_payload(LogEntry::TYPE, self.entry(module, record)?, Some(topic))?;
+        let mut draft = node
+            .internals()
+            .draft_payload(LogEntry::TYPE, self.entry(module, record)?, Some(topic))?;
         if let Some(parent) = parent {
             let pushed = draft.headers.push(TRACEPARENT, &parent);
             pushed.map_err(Refusal::bad_field)?;

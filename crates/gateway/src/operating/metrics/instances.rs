@@ -1,7 +1,7 @@
 //! The ten instances: message counters, sizes of buffers, and delivery latency.
 
-use bellwether::status::StoreFigures;
-use bellwether::{Counters, DropReason, InstanceInfo, LATENCY_BUCKETS_MS, Node};
+use bellwether::Node;
+use bellwether::status::{Counters, DropReason, InstanceInfo, LATENCY_BUCKETS_MS, StoreFigures};
 
 use super::exposition::{Exposition, Metric, metrics};
 

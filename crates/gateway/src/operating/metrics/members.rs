@@ -2,8 +2,8 @@
 //! link, as measured by QUIC.
 
 use bellwether::members::{Life, MemberLife};
-use bellwether::status::{OtherZone, TunnelFigures};
-use bellwether::{GossipFigures, LaneFigures, MemberState, Node, Timestamp};
+use bellwether::status::{GossipFigures, LaneFigures, MemberState, OtherZone, TunnelFigures};
+use bellwether::{Node, Timestamp};
 
 use super::exposition::{Exposition, Metric, metrics};
 
@@ -20,9 +20,9 @@ const NODE: [Metric<Node>; 5] = metrics! {
     /// Whether this node has joined the mesh.
     bellwether_ready: |node| u8::from(node.readiness().ready);
     /// Members that have failed and not returned, also those that are no longer listed.
-    bellwether_missing_nodes: |node| node.missing_nodes().len();
+    bellwether_missing_nodes: |node| node.internals().missing_nodes().len();
     /// Members that came from another mesh, which has joined this one by mistake.
-    bellwether_foreign_nodes: |node| node.foreign_members();
+    bellwether_foreign_nodes: |node| node.internals().foreign_members();
     /// Connection attempts refused because they lacked the cluster secret.
     bellwether_strangers_total: |node| node.strangers();
     /// Datagrams received on the mesh's UDP port that were not QUIC.
@@ -147,7 +147,7 @@ pub(super) fn write_members(node: &Node, out: &mut Exposition) {
     let help = "Members by state; `self` is this node.";
     out.family("bellwether_members", help, states);
     write_lives(node, &lives, out);
-    let interest = node.unconfirmed_instances().into_iter();
+    let interest = node.internals().unconfirmed_instances().into_iter();
     let interest = interest.map(|(peer, instances)| (format!("peer=\"{peer}\""), instances));
     let help = "Instances for which a live peer has not yet confirmed this node's subscriptions.";
     out.family("bellwether_interest_unconfirmed", help, interest);

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use bellwether::alerts::{AlertView, is_about_loss};
+use bellwether::Node;
+use bellwether::alerts::{AlertState, AlertView, is_about_loss};
 use bellwether::catalogue::severity::Severity;
+use bellwether::metrics::{Gauge, GaugeKind};
 use bellwether::subscription_health::{BreakerState, HealthState};
-use bellwether::{AlertState, Gauge, GaugeKind, Node};
 use bellwether_access::Caller;
 
 use super::exposition::Exposition;
@@ -48,9 +49,19 @@ pub(super) fn write_reports(node: &Node, caller: &Caller, out: &mut Exposition) 
     write_alerts(node, out);
     write_subscriptions(node, caller, out);
     write_breakers(node, out);
-    write_gauges(&node.metric_table().gauges(|topic| super::may_see(caller, topic)), out);
+    write_gauges(
+        &node
+            .internals()
+            .metric_table()
+            .gauges(|topic| super::may_see(caller, topic)),
+        out,
+    );
     let help = "Metrics not kept because the maximum number of series was reached.";
-    out.single("bellwether_gauges_refused_total", help, node.gauges_refused());
+    out.single(
+        "bellwether_gauges_refused_total",
+        help,
+        node.internals().gauges_refused(),
+    );
 }
 
 /// Writes the services that report through this node, so that a sum over all nodes counts each once.

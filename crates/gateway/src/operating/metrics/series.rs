@@ -24,7 +24,7 @@ const TAKEN: [&str; 9] = [
 ];
 
 pub(super) fn write_series(node: &Node, caller: &Caller, out: &mut Exposition) {
-    let mut all = node.metric_table().series();
+    let mut all = node.internals().metric_table().series();
     all.retain(|series| may_see(caller, &series.id.topic));
     // Two series can get the same labels here, which Prometheus would refuse. The newer series stays.
     all.sort_by_key(|series| series.reported_at);

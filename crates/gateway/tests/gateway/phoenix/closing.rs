@@ -1,6 +1,7 @@
 //! How sockets and channels end.
 
-use bellwether::{Instance, Overflow};
+use bellwether::Instance;
+use bellwether::config::Overflow;
 use bellwether_tests::deadline::until;
 use serde_json::json;
 use socket2::SockRef;

@@ -1,6 +1,7 @@
 //! The payloads and metadata that clients receive.
 
-use bellwether::{ContentType, Draft, Instance, NodeId, Topic};
+use bellwether::messages::ContentType;
+use bellwether::{Draft, Instance, NodeId, Topic};
 use bellwether_tests::json::AssertHas;
 use serde_json::json;
 use tokio_tungstenite::tungstenite::Message;

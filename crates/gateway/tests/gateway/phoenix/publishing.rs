@@ -1,6 +1,7 @@
 //! Publishing from a channel.
 
-use bellwether::{ContentType, Instance};
+use bellwether::Instance;
+use bellwether::messages::ContentType;
 use bellwether_tests::embedded::{next_message, subscribe};
 use bellwether_tests::json::AssertHas;
 use serde_json::json;

@@ -67,11 +67,6 @@ impl Broker {
 }
 
 impl QueueSeat {
-    /// Says that the peer can be told of [dropped](Dropped) messages.
-    pub fn report_dropped(&self) {
-        self.link.takes_reports.store(true, Ordering::Relaxed);
-    }
-
     /// Records that the peer has everything up to this seq.
     pub fn on_ack(&self, seq: u64) {
         self.link.acked.fetch_max(seq, Ordering::Relaxed);
@@ -94,7 +89,7 @@ impl QueueSeat {
             group.add_seat(&self.link);
             began_after = group.began_after;
         });
-        let is_reported = self.link.takes_reports.load(Ordering::Relaxed) && !is_planted(Planted::AbsentSeatDropped);
+        let is_reported = !is_planted(Planted::AbsentSeatDropped);
         let unchosen = Dropped::up_to(from, began_after).filter(|_| is_reported);
         let dropped = unchosen.and_then(|all| {
             if all.count > MAX_SEARCHED || all.first < state.backlog.oldest() {
@@ -126,12 +121,8 @@ impl QueueSeat {
         self.exchange.lock().choices.for_peer(&self.link.peer, seqs, out);
     }
 
-    /// Appends the reports that this link is to send to `out`. Returns the seq up to which choices are forgotten; 0 for a
-    /// peer that cannot be told.
+    /// Appends the reports that this link is to send to `out`. Returns the seq up to which choices are forgotten.
     pub fn take_dropped(&self, out: &mut Vec<(Pattern, Dropped)>) -> u64 {
-        if !self.link.takes_reports.load(Ordering::Relaxed) {
-            return 0;
-        }
         let mut state = self.exchange.lock();
         if state.has_dropped {
             let (now, groups) = (state.now, state.queue_groups.iter_mut());

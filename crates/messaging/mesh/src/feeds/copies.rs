@@ -25,7 +25,6 @@ use bellwether_lock::Mutex;
 use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{Epoch, Instance, NodeId, Place};
 use bellwether_protocol::copies::{self as rules, Holding};
-use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_store::{CopyMetrics, Disk, FeedLog, layout};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -316,12 +315,8 @@ pub(crate) fn holders_of_own(shared: &Shared, instance: Instance) -> Option<Vec<
 
 /// Chooses the holders of a writer's feeds. Each node fetches its copies by its own choice, so all must use the same rule.
 fn holders_of(shared: &Shared, writer: &NodeId, candidates: &[NodeId], count: usize) -> Vec<NodeId> {
-    match shared.lives.all_put_servers_first(candidates.iter().chain([writer])) {
-        true => shared
-            .lives
-            .servers_first(rules::holders(writer, candidates, usize::MAX), count),
-        false => rules::holders(writer, candidates, count),
-    }
+    let ranked = rules::holders(writer, candidates, usize::MAX);
+    shared.lives.servers_first(ranked, count)
 }
 
 /// The living members that can keep copies, this node included. One that stops keeps its copies for its return.
@@ -331,17 +326,5 @@ fn candidates(shared: &Shared) -> Vec<NodeId> {
         let life = shared.lives.of(member);
         life.is_some_and(|life| life.runs() && life.stays()) && !shared.lives.is_ephemeral(&member.node)
     });
-    let nodes = staying.map(|member| member.node);
-    nodes.filter(|node| can_copy(shared, node)).collect()
-}
-
-/// Whether a node has a version that knows copies. While the link to it is down, that is assumed: a choice must not
-/// change because of a lost link.
-fn can_copy(shared: &Shared, node: &NodeId) -> bool {
-    let linked = shared.links.to_node(node);
-    linked.is_none_or(|session| knows_copies(session.features))
-}
-
-fn knows_copies(features: Features) -> bool {
-    features.has(Feature::Copies) || features.has(Feature::Ephemeral)
+    staying.map(|member| member.node).collect()
 }

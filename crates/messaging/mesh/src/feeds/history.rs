@@ -144,7 +144,7 @@ impl NodeHistory {
         HistoryReport {
             bytes: self.files.bytes(),
             since: self.written.iter().filter_map(oldest).collect(),
-            // Among nodes of 0.5.0, trends have no holder although all messages have one.
+            // Trends have no holder if the other nodes keep none, although all messages have one.
             lacks_holder: self
                 .is_copied
                 .lock()

@@ -8,7 +8,7 @@ named! {
     pub(crate) enum Close {
         /// The hello was malformed, or its node id is not the one in the certificate.
         BadHello = "bad_hello",
-        /// The hello has a wire version that this node does not support.
+        /// The dialer runs a release before 0.9.0, or has a wire version that this node does not support.
         UnsupportedVersion = "unsupported_version",
         /// The hello is from another cluster.
         WrongCluster = "wrong_cluster",

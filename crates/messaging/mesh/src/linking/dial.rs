@@ -5,9 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::{Epoch, NodeId, Source};
-use bellwether_protocol::carrying::{PROBE_AFTER, is_stand_in};
+use bellwether_protocol::carrying::PROBE_AFTER;
 use bellwether_protocol::control::{FromAcceptor, Hello, MAX_FRAME, WIRE_VERSION, Welcome};
-use bellwether_protocol::feature::Feature;
 use bellwether_protocol::interest::InterestError;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::link_problem::DialFailure;
@@ -22,7 +21,7 @@ use crate::linking::control_stream::{self, ControlError};
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::Link;
 use crate::network::endpoint::ConnectError;
-use crate::network::identity::{Identity, UnrelatedNode, certified_features, certified_node};
+use crate::network::identity::{Identity, UnrelatedNode, certified_node};
 use crate::shared::Shared;
 
 /// Time limit of the welcome, beside two round trips. The acceptor may first have to find out whether an older epoch of
@@ -37,8 +36,6 @@ pub(crate) struct Dialed {
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
     pub(crate) welcome: Welcome,
-    /// Whether it has the parameters for a large mesh.
-    pub(crate) is_in_crowd: bool,
 }
 
 impl Dialed {
@@ -66,7 +63,7 @@ pub(crate) fn dial<'a>(
     turn: Dial<'a>,
 ) -> BoxFuture<'a, Result<Dialed, LinkError>> {
     Box::pin(async move {
-        let (connection, is_in_crowd) = connect(shared, (link, to), node, lane, turn).await?;
+        let connection = connect(shared, (link, to), node, lane, turn).await?;
         // Before the hello, after which the node there would dial back.
         if let Some(stranger) = node.is_none().then(|| shared.stranger_on(link, &connection)).flatten() {
             Close::Gone.close(&connection);
@@ -87,7 +84,6 @@ pub(crate) fn dial<'a>(
                 send,
                 recv,
                 welcome,
-                is_in_crowd,
             }),
             Err(err) => Err(refusal(shared, &connection).unwrap_or(err)),
         }
@@ -101,20 +97,20 @@ pub(crate) async fn answers_directly(shared: &Shared, link: &Link, node: &NodeId
         tokio::time::sleep(std::mem::replace(&mut wait, interval)).await;
         let turn = shared.dial_limits.begin_absent().await;
         let probe = Box::pin(connect(shared, (link, link.address), Some(node), Lane::Urgent, turn));
-        if let Ok((connection, _)) = probe.await {
+        if let Ok(connection) = probe.await {
             return Close::Gone.close(&connection);
         }
     }
 }
 
-/// Opens a connection. Also returns whether it has the parameters for a large mesh.
+/// Opens a connection.
 async fn connect(
     shared: &Shared,
     (link, to): (&Link, SocketAddr),
     node: Option<&NodeId>,
     lane: Lane,
     mut dial: Dial<'_>,
-) -> Result<(Connection, bool), LinkError> {
+) -> Result<Connection, LinkError> {
     let name = Identity::server_name(node);
     if shared.doubts_itself() {
         dial.take_longest();
@@ -139,7 +135,7 @@ async fn connect(
     let answer = dial.answer(handshake.finish(), link.distance(), dial_now).await;
     let connection = answer.ok_or(LinkError::NoAnswer)??;
     shared.dial_limits.record(begun.elapsed(), connection.rtt());
-    Ok((connection, is_in_crowd))
+    Ok(connection)
 }
 
 /// Why the peer has refused this node, if it did. The code with which it closes the connection is more specific than the
@@ -179,27 +175,26 @@ fn is_busy(reason: &ConnectionError) -> bool {
     matches!(reason, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::CONNECTION_REFUSED)
 }
 
-/// Sends the hello, and reads the welcome.
+/// Sends the hello, and reads the welcome. A node that is too old gets no hello.
 pub(crate) async fn exchange_hello(
     shared: &Shared,
     connection: &Connection,
     lane: Lane,
     link: u64,
 ) -> Result<(SendStream, RecvStream, Welcome), LinkError> {
+    if shared.refuses_release_of(connection) {
+        // Any other reason before a hello would make that node count this one among its unauthenticated peers.
+        Close::Gone.close(connection);
+        return Err(LinkError::TooOld);
+    }
     let (mut send, mut recv) = connection.open_bi().await?;
     send.set_priority(100).ok();
-    let advertise = match shared.advertise() {
-        own if is_stand_in(own) && !certified_features(connection).has(Feature::Tunnels) => {
-            shared.carrying.direct_address()
-        }
-        own => own,
-    };
     let hello = Hello {
         wire_version: WIRE_VERSION,
         cluster: shared.cluster.clone(),
         node: shared.own.node.to_string(),
         epoch: shared.own.epoch.0,
-        advertise: advertise.to_string(),
+        advertise: shared.advertise().to_string(),
         link,
         lane: lane as u8,
         joined: shared.is_established(),
@@ -228,6 +223,8 @@ pub(crate) enum LinkError {
     Unrelated(UnrelatedNode),
     #[error("the node there, `{0}`, is not of this mesh")]
     Stranger(NodeId),
+    #[error("the node there runs a release before 0.9.0")]
+    TooOld,
     #[error("unexpected answer from the peer")]
     Unexpected,
     #[error(transparent)]
@@ -272,6 +269,7 @@ impl LinkError {
             }
             Self::OtherZone => DialFailure::OtherZone,
             Self::Stranger(node) => DialFailure::Stranger(node.to_string()),
+            Self::TooOld => DialFailure::TooOld,
             Self::Connect(err) => DialFailure::NoSocket(err.cause()),
             Self::Connection(reason) if is_busy(reason) => DialFailure::Busy,
             Self::Connection(reason) if is_distrust(reason) => DialFailure::OtherSecret,

@@ -15,7 +15,6 @@ use bellwether_protocol::address::canonical;
 use bellwether_protocol::carrying::is_stand_in;
 use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
 use bellwether_protocol::copies::COPY_REQUEST;
-use bellwether_protocol::feature::Feature;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::history::HISTORY_REQUEST;
 use bellwether_protocol::interest::InterestAnnouncer;
@@ -351,9 +350,6 @@ impl Inbound<'_> {
     async fn run_control(&self, mut send: SendStream, recv: RecvStream) -> Result<(), ControlError> {
         let mut versions = self.shared.broker.interest_version();
         let mut announcer = InterestAnnouncer::in_scope(self.upstream.scope, self.upstream.slot);
-        if !certified_features(self.connection).has(Feature::QueueSeats) {
-            announcer.expect_no_seats();
-        }
         let mut acks = Acks::new(self.shared.sources.flood_counts());
         self.send_interest(&mut send, &mut announcer, &mut acks).await?;
         let (sender, mut inbox) = control_stream::inbox();
@@ -492,6 +488,10 @@ async fn try_answer(
     let sender = zones::sender_if_addressed_here(shared, &request);
     let is_from_other_zone = sender.is_some();
     if let Some(sender) = sender {
+        if shared.in_other_zone(&sender.node).is_some_and(|other| other.is_too_old) {
+            let _ = send.reset(zones::NOT_PASSED_ON);
+            return Ok(());
+        }
         asker.source = sender;
         asker.allow_passing_on();
         let passed_on = read_request(&mut recv, PASSED_ON_WITHIN).await;
@@ -506,7 +506,7 @@ async fn try_answer(
         [QUESTION, ..] => questions::answer(shared, &request, send, recv).await,
         [WORK_REQUEST] => {
             if let Some(work_streams) = &shared.work_streams {
-                let stream = WorkStream::new(peer.clone(), is_from_other_zone, &asker.connection, (send, recv));
+                let stream = WorkStream::new(peer.clone(), is_from_other_zone, (send, recv));
                 // If the node stops, there is no receiver any more, and dropping the stream closes it.
                 let _ = work_streams.send(stream).await;
             }

@@ -9,7 +9,7 @@ use bellwether_message::{Draft, Instance, KeyRing, Pattern, Topic};
 use bellwether_protocol::control::{
     self, FromAcceptor, FromDialer, Hello, InterestChange, InterestFrame, MAX_FRAME, WIRE_VERSION, Want, Welcome,
 };
-use bellwether_protocol::feature::{Feature, Features};
+use bellwether_protocol::feature::Features;
 use bellwether_protocol::frame::{STREAM_DATA, put_mark};
 use bellwether_protocol::frame_buffer::FrameBuffer;
 use bellwether_protocol::lane::Lane;
@@ -143,14 +143,21 @@ async fn what_a_later_version_has_added_is_skipped() {
         let settings = MeshSettings::new("c", keyring.clone(), any);
         let mesh = Mesh::start(settings, today.clone(), supervisor.clone(), Arc::new(UdpSockets));
         let mesh = mesh.await.unwrap();
-        let identity = Identity::new(&keyring, &later.source().node, "c", (None, None), Features::all()).unwrap();
+        let identity = Identity::new(
+            &keyring,
+            &later.source().node,
+            "c",
+            (None, None),
+            Features::announced(|_| false),
+        )
+        .unwrap();
         let (unauthenticated, wakeups) = (Arc::default(), WakeupSchedule::default());
         let endpoints =
             QuicEndpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();
 
         let dialed = endpoints.connect(Lane::Urgent, mesh.address(), COMMON_NAME).unwrap();
         let connection = dialed.finish().await.unwrap();
-        assert!(certified_features(&connection).has(Feature::SkipsUnknown));
+        assert_eq!(certified_features(&connection), mesh.own_features());
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
         let hello = Hello {
             wire_version: WIRE_VERSION,
@@ -174,7 +181,7 @@ async fn what_a_later_version_has_added_is_skipped() {
         let wanted = wanted.await;
         let (dialed_back, _streams) = receive(&endpoints, &today).await;
         let features = mesh.features(&later.source().node);
-        assert!(features.is_some_and(|features| features.has(Feature::SkipsUnknown)));
+        assert_eq!(features, Some(Features::announced(|_| false)));
 
         send.write_all(UNKNOWN_FRAME).await.unwrap();
         let mut unknown = connection.open_uni().await.unwrap();

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bellwether_broker::matcher::Matcher;
 use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, Instance, NodeId, Pattern, Source};
-use bellwether_protocol::feature::Feature;
 use bellwether_protocol::link_problem::DialFailure;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -296,11 +295,6 @@ impl Links {
     pub(crate) fn shortest_round_trips(&self) -> Vec<(SocketAddr, Duration)> {
         let of_session = |session: &Arc<Session>| (session.link.address, session.urgent().stats().path.min_rtt);
         self.sessions().iter().map(of_session).collect()
-    }
-
-    /// Whether each link that is up leads to a node with a feature.
-    pub(crate) fn all_have(&self, feature: Feature) -> bool {
-        self.sessions().iter().all(|session| session.features.has(feature))
     }
 
     /// Records that a node has shown that it is running. A waiting link to it dials at once, and a link to an older

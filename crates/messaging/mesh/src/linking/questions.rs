@@ -15,7 +15,6 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_message::NodeId;
 use bellwether_protocol::control;
-use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use futures_core::future::BoxFuture;
 use quinn::{ReadError, ReadToEndError, RecvStream, SendStream};
@@ -141,8 +140,8 @@ pub enum NoAnswer {
     /// No link to it is up. It has not received the question.
     #[error("there is no link to the node")]
     NotLinked,
-    /// It runs an earlier version, or does not know the subject.
-    #[error("the node cannot answer this: its version is too old, or a listener is switched off there")]
+    /// It does not answer this subject, or not yet.
+    #[error("the node cannot answer this: it is starting, or a listener is switched off there")]
     Refused,
     /// The link was lost, the node was found down, or the answer was late or malformed. It may have received the question.
     #[error("the node does not answer, or the link to it was lost")]
@@ -199,9 +198,6 @@ impl Mesh {
             return ask_on(send, recv, subject, question).await;
         }
         let session = self.shared.links.to_node(node).ok_or(NoAnswer::NotLinked)?;
-        if !session.features.has(Feature::Questions) {
-            return Err(NoAnswer::Refused);
-        }
         let _turn = session.question_turns(lane).acquire().await;
         let connection = session
             .lane(&self.shared, lane)

@@ -11,7 +11,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern, Source};
 use bellwether_protocol::acks::AWAITED_FOR;
 use bellwether_protocol::carrying::is_stand_in;
-use bellwether_protocol::feature::{Feature, Features};
+use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::link_problem::DialFailure;
 use bellwether_protocol::member::{Member, MemberState};
@@ -45,12 +45,10 @@ pub(crate) struct Session {
     pub(crate) redial: CancellationToken,
     /// Number of the attempt to link that has led to it.
     pub(crate) number: u64,
-    /// The peer's optional features.
+    /// The peer's features.
     pub(crate) features: Features,
     /// Whether this node has a zone, and the peer has the same.
     pub(crate) shares_zone: bool,
-    /// Whether the peer would give up before QUIC's next keep-alive packet: released nodes have no limit for large meshes.
-    needs_keep_alive: bool,
     /// The connection of the urgent lane. The session ends with it.
     connection: Connection,
     /// The connections of the lanes, in the order of [`Lane::ALL`]. The urgent lane is open from the beginning.
@@ -74,14 +72,12 @@ pub(crate) struct Session {
 impl Session {
     /// Creates the session that begins with the welcome of `dialed`.
     pub(crate) fn new(shared: &Shared, link: Arc<Link>, peer: Source, number: u64, dialed: &Dialed) -> Self {
-        let features = certified_features(&dialed.connection);
         Self {
             link,
             peer,
             redial: CancellationToken::new(),
             number,
-            features,
-            needs_keep_alive: dialed.is_in_crowd && !features.has(Feature::LargeMeshes),
+            features: certified_features(&dialed.connection),
             shares_zone: shared.shares_zone(&dialed.connection),
             lanes: Lane::ALL.map(|lane| {
                 let open = (lane == Lane::Urgent).then(|| dialed.connection.clone());

@@ -1,20 +1,17 @@
 //! Streams of work groups: the connections for the tasks of `bellwether_work`.
 //!
-//! A node with workers opens one on its link to each origin, by a request that only nodes with [`Feature::Work`] know.
+//! A node with workers opens one on its link to each origin, by a request of one byte.
 //! The caller determines the rest of its content, in both directions.
 
-use std::fmt;
-
 use bellwether_message::{NodeId, Opener, Source, StreamHeader, VerifyError};
-use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use bytes::Bytes;
 use futures_core::future::BoxFuture;
-use quinn::{Connection, RecvStream, SendStream};
+use quinn::{RecvStream, SendStream};
 
 use crate::linking::control_stream;
+use crate::linking::dial::LinkError;
 use crate::mesh::Mesh;
-use crate::network::identity::certified_features;
 
 /// The request that opens a work stream. Requests of replays begin with the number of an instance.
 pub(crate) const WORK_REQUEST: u8 = 20;
@@ -26,8 +23,6 @@ pub struct WorkStream {
     pub peer: Source,
     /// Whether it is in another zone.
     pub is_in_other_zone: bool,
-    /// Whether its version has streams with a home. The connection shows that, even before the peer is a member here.
-    pub knows_streams: bool,
     /// Sends to it.
     pub writer: WorkWriter,
     /// Receives from it.
@@ -43,18 +38,10 @@ pub struct WorkWriter(SendStream);
 pub struct WorkReader(RecvStream);
 
 impl WorkStream {
-    /// `connection` leads to the peer or, if the peer is in another zone, to a relay.
-    pub(crate) fn new(
-        peer: Source,
-        is_in_other_zone: bool,
-        connection: &Connection,
-        (send, recv): (SendStream, RecvStream),
-    ) -> Self {
+    pub(crate) fn new(peer: Source, is_in_other_zone: bool, (send, recv): (SendStream, RecvStream)) -> Self {
         Self {
             peer,
             is_in_other_zone,
-            // Streams came together with questions, and before zones.
-            knows_streams: is_in_other_zone || certified_features(connection).has(Feature::Questions),
             writer: WorkWriter(send),
             reader: WorkReader(recv),
         }
@@ -88,47 +75,29 @@ impl WorkReader {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkStreamClosed;
 
-/// Why there is no work stream to a node.
-#[derive(Debug)]
-pub enum NoWorkStream {
-    /// The link to the node is down, or a part of it cannot be opened.
-    NotLinked,
-    /// The node runs an earlier version, which knows no work groups.
-    Unsupported,
-}
-
 impl Mesh {
-    /// Opens a work stream to a node, on the lane of the instances that it is for.
-    ///
-    /// # Errors
-    /// [`NoWorkStream`].
-    pub fn open_work_stream<'a>(
-        &'a self,
-        node: &'a NodeId,
-        lane: Lane,
-    ) -> BoxFuture<'a, Result<WorkStream, NoWorkStream>> {
+    /// Opens a work stream to a node, on the lane of the instances that it is for. `None` if the link to the node is
+    /// down, or that lane cannot be opened.
+    pub fn open_work_stream<'a>(&'a self, node: &'a NodeId, lane: Lane) -> BoxFuture<'a, Option<WorkStream>> {
         Box::pin(async move {
             if let Some(other) = self.shared.in_other_zone(node) {
-                let opened = other.open(&self.shared, node, lane).await;
-                let (connection, mut send, recv) = opened.ok_or(NoWorkStream::NotLinked)?;
-                let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
-                requested.map_err(|_| NoWorkStream::NotLinked)?;
-                let (node, epoch) = (node.clone(), other.epoch);
-                return Ok(WorkStream::new(Source { node, epoch }, true, &connection, (send, recv)));
+                let (_, mut send, recv) = other.open(&self.shared, node, lane).await?;
+                control_stream::write(&mut send, &WORK_REQUEST).await.ok()?;
+                let peer = Source {
+                    node: node.clone(),
+                    epoch: other.epoch,
+                };
+                return Some(WorkStream::new(peer, true, (send, recv)));
             }
-            let session = self.shared.links.to_node(node).ok_or(NoWorkStream::NotLinked)?;
-            if !session.features.has(Feature::Work) {
-                return Err(NoWorkStream::Unsupported);
-            }
-            let not_linked = |err: &dyn fmt::Display| {
-                tracing::debug!(peer = %node, %err, "cannot open a work stream");
-                NoWorkStream::NotLinked
+            let session = self.shared.links.to_node(node)?;
+            let opening = async {
+                let (mut send, recv) = session.lane(&self.shared, lane).await?.open_bi().await?;
+                control_stream::write(&mut send, &WORK_REQUEST).await?;
+                Ok::<_, LinkError>((send, recv))
             };
-            let connection = session.lane(&self.shared, lane).await.map_err(|err| not_linked(&err))?;
-            let (mut send, recv) = connection.open_bi().await.map_err(|err| not_linked(&err))?;
-            let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
-            requested.map_err(|err| not_linked(&err))?;
-            Ok(WorkStream::new(session.peer.clone(), false, &connection, (send, recv)))
+            let opened = opening.await;
+            let stream = opened.inspect_err(|err| tracing::debug!(peer = %node, %err, "cannot open a work stream"));
+            Some(WorkStream::new(session.peer.clone(), false, stream.ok()?))
         })
     }
 

@@ -60,6 +60,9 @@ pub struct NoticeFiles {
     pub folder: StateFolder,
     /// Whether they are kept at all. Otherwise the disk is not touched.
     pub are_stored: bool,
+    /// Whether they are known to be of this cluster and this machine. Otherwise the disk may be a copy, which must not bring the
+    /// roll of the original's zone.
+    pub are_own: bool,
 }
 
 /// What a node knows of the lives of members. No other lock is taken while one of its locks is held.
@@ -143,16 +146,15 @@ impl State {
         records
     }
 
-    /// The notice that a record of another node would replace, if that notice [outranks](Notice::outranks) it. All releases order
-    /// records by time, so it has to be written again.
+    /// The notice that a record of another node would replace, if that notice [outranks](Notice::outranks) it. Records are ordered
+    /// by time, so it has to be written again.
     fn outranking(&self, record: &Record) -> Option<Entry> {
         let (name, known) = (record.key.strip_prefix(KEY)?, self.register.record(&record.key)?);
         let [kept, new] = [known, record].map(|of| Notice::deserialize(of.value.as_ref()?).ok());
         let (kept, new) = kept.zip(new)?;
-        // An earlier release replaces a stop by `Lost` on purpose, and would do so again each second.
-        let is_on_purpose = new.parting == Parting::Lost && record.version == known.version.saturating_add(1);
         let is_own = known.node.as_str() == name && record.node.as_str() != name;
-        (kept.outranks(&new, is_own) && !is_on_purpose).then(|| (record.key.clone(), known.value.clone()))
+        kept.outranks(&new, is_own)
+            .then(|| (record.key.clone(), known.value.clone()))
     }
 }
 
@@ -163,11 +165,8 @@ fn notice_entry((node, notice): (NodeId, Option<Notice>)) -> Entry {
 
 fn traits_of(features: Features, (zone, domain): (Option<ZoneName>, Option<ZoneName>)) -> Traits {
     Traits {
-        has_notices: features.has(Feature::Notices),
         is_ephemeral: features.has(Feature::Ephemeral),
         may_vote: features.has(Feature::StreamVotes),
-        puts_servers_first: features.has(Feature::ServersFirst),
-        keeps_roll: features.has(Feature::Roll),
         zone,
         domain,
     }
@@ -180,7 +179,6 @@ impl Lives {
         features: Features,
         place: (Option<ZoneName>, Option<ZoneName>),
         files: NoticeFiles,
-        remembers_members: bool,
     ) -> Self {
         let traits = traits_of(features, place);
         let state = State {
@@ -193,8 +191,7 @@ impl Lives {
         {
             tracing::warn!(%err, "cannot read which members have stopped or are down: other nodes tell this one");
         }
-        if !remembers_members {
-            // Like the remembered members, the roll is not for the copy of a disk.
+        if !files.are_own {
             let keys = rolls::keys_of_own_roll(&register.read());
             if let Err(err) = register.discard(|key| keys.contains(key)) {
                 tracing::warn!(%err, "cannot drop the stored members of another cluster or machine");
@@ -371,8 +368,8 @@ impl SharedRecords for Sharing {
     /// The roll grows with the mesh, and each restart would send it to all nodes. So the first node that was there before sends it.
     fn greet(&self, newcomers: &[&NodeId]) -> bool {
         let (mesh, lives) = (&self.0, &self.0.shared.lives);
-        let keeps_roll = |node: &NodeId| lives.has_traits(node, |traits| traits.keeps_roll);
-        if !newcomers.iter().all(|node| keeps_roll(node)) {
+        let was_linked = |node: &NodeId| lives.has_traits(node, |_| true);
+        if !newcomers.iter().all(|node| was_linked(node)) {
             return false;
         }
         let living = mesh.living();
@@ -380,7 +377,7 @@ impl SharedRecords for Sharing {
             .iter()
             .map(|(node, _)| node)
             .filter(|node| !newcomers.contains(node));
-        if earlier.find(|node| keeps_roll(node)) == Some(&mesh.shared.own.node) {
+        if earlier.find(|node| was_linked(node)) == Some(&mesh.shared.own.node) {
             let records = Vec::from_iter(lives.register.read().register.records().cloned());
             let giving = mesh.give(&records, newcomers.iter().copied().cloned());
             mesh.shared.supervisor.spawn("greet members", giving);

@@ -23,9 +23,10 @@ use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDete
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-pub(crate) use self::message::{GossipMessage, without_stand_ins};
+pub(crate) use self::message::GossipMessage;
 use self::rest::Rest;
-use self::rounds::{MayRest, RoundTrips, Rounds};
+pub(crate) use self::rounds::RoundTrips;
+use self::rounds::Rounds;
 use self::silent::Silent;
 use self::transport::{Inbox, LinkSocket, LinkTransport, SendGossip, State};
 use crate::wakeup_schedule::WakeupSchedule;
@@ -56,7 +57,6 @@ pub(crate) struct GossipSettings {
     /// The moments at which this node wakes up. They begin with the first round of gossip.
     pub(crate) wakeups: WakeupSchedule,
     pub(crate) round_trips: RoundTrips,
-    pub(crate) may_rest: MayRest,
 }
 
 /// The gossip of a node.
@@ -196,7 +196,7 @@ impl Running {
             send: send.clone(),
             inbox: inbox.clone(),
             state: state.clone(),
-            rounds: Rounds::new(interval, settings.round_trips.clone(), settings.may_rest.clone()),
+            rounds: Rounds::new(interval, settings.round_trips.clone()),
             silent: Silent::default(),
             wakeups: settings.wakeups.clone(),
         };
@@ -266,7 +266,6 @@ mod tests {
             interval: Duration::from_secs(1),
             wakeups: WakeupSchedule::default(),
             round_trips: Arc::new(Vec::new),
-            may_rest: Arc::new(|| true),
         };
         let (inbox, received) = mpsc::channel(INBOX);
         let (outbox, sent) = mpsc::channel(INBOX);

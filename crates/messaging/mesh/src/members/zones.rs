@@ -94,6 +94,8 @@ pub(crate) struct RemoteNode {
     pub(crate) epoch: Epoch,
     /// `None` while it cannot be asked.
     pub(crate) features: Option<Features>,
+    /// Whether it runs a release before 0.9.0, which a relay of 0.9.0 accepts. It is neither asked nor answered.
+    pub(crate) is_too_old: bool,
     /// Ids of its keys; `None` while its messages do not arrive.
     pub(crate) keys: Option<Vec<[u8; 8]>>,
     /// The turns of the replays that are requested from it.

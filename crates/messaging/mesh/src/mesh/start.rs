@@ -31,7 +31,7 @@ use crate::linking::questions::Answerers;
 use crate::linking::work_stream::WorkStream;
 use crate::members::away::Absences;
 use crate::members::lives::{Lives, NoticeFiles};
-use crate::members::membership::{Gossip, GossipSettings, INBOX, Received};
+use crate::members::membership::{Gossip, GossipSettings, INBOX, Received, RoundTrips};
 use crate::members::own_address::{AddressKeeper, host_network};
 use crate::members::zones::Zones;
 use crate::network::carrying::{self, Carrying};
@@ -118,30 +118,21 @@ impl MeshSettings {
                 disk: Arc::new(OsDisk),
                 folder: StateFolder::notices(Path::new("")),
                 are_stored: false,
+                are_own: false,
             },
         }
     }
 
     /// What the certificate of the node offers to its peers.
     fn features(&self) -> Features {
-        let features = match self.stream_votes {
-            _ if self.is_ephemeral => Features::of_ephemeral(),
-            true => Features::all(),
-            false => Features::all().without(Feature::StreamVotes),
-        };
-        let features = match self.known_members.is_empty() {
-            true => features.with(Feature::FirstJoin),
-            false => features,
-        };
-        let features = match self.carries {
-            true => features.with(Feature::Carries),
-            false => features,
-        };
-        match &self.history {
-            Some(history) if history.holds_trends() => features,
-            Some(_) => features.without(Feature::Trends),
-            None => features.without(Feature::History).without(Feature::Trends),
-        }
+        Features::announced(|feature| match feature {
+            Feature::StreamVotes => self.stream_votes && !self.is_ephemeral,
+            Feature::Ephemeral => self.is_ephemeral,
+            Feature::FirstJoin => self.known_members.is_empty(),
+            Feature::Carries => self.carries,
+            Feature::History => self.history.is_some(),
+            Feature::Trends => self.history.as_ref().is_some_and(|history| history.holds_trends()),
+        })
     }
 }
 
@@ -193,8 +184,7 @@ impl Mesh {
                 cluster: shared.cluster.clone(),
                 interval,
                 wakeups: shared.wakeups.clone(),
-                round_trips: reading_links(&shared, Links::shortest_round_trips),
-                may_rest: reading_links(&shared, |links| links.all_have(Feature::Rests)),
+                round_trips: round_trips_of(&shared),
             };
             let weak = Arc::downgrade(&shared);
             let send = move |to, message, owners: &dyn Fn() -> Vec<Source>| {
@@ -209,7 +199,7 @@ impl Mesh {
                 is_limited_to_zone: false,
                 memory_of_user: None,
             };
-            // Before the first link: a node that refuses the question counts as one of an earlier release.
+            // Before the first link, so that no peer's question is refused.
             this.start_catch_ups();
             this.start_lives();
             this.answer_about_zones();
@@ -249,7 +239,6 @@ fn new_shared(
     gossip_inbox: mpsc::Sender<Received>,
 ) -> Shared {
     let (own, features) = (Source::clone(broker.source()), settings.features());
-    let remembers_members = !settings.known_members.is_empty();
     let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
     let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
     let own_member = member::own_member(&own, advertise, &settings.program_version);
@@ -262,7 +251,7 @@ fn new_shared(
     };
     let place = (settings.zone.clone(), settings.domain);
     Shared {
-        lives: Lives::open(&own_member, features, place, settings.notices, remembers_members),
+        lives: Lives::open(&own_member, features, place, settings.notices),
         cluster: settings.cluster,
         features,
         program_version: settings.program_version,
@@ -300,6 +289,7 @@ fn new_shared(
         leaves_for_good: AtomicBool::new(false),
         is_leaving: false.into(),
         duplicates: Mutex::default(),
+        too_old: Mutex::default(),
         reported_duplicates: OnceLock::new(),
         started: Instant::now(),
         wakeups,
@@ -312,12 +302,13 @@ fn new_shared(
 }
 
 /// Lets gossip read the links, without keeping the mesh alive.
-fn reading_links<T: Default + 'static>(
-    shared: &Arc<Shared>,
-    read: fn(&Links) -> T,
-) -> Arc<dyn Fn() -> T + Send + Sync> {
+fn round_trips_of(shared: &Arc<Shared>) -> RoundTrips {
     let weak = Arc::downgrade(shared);
-    Arc::new(move || weak.upgrade().map(|shared| read(&shared.links)).unwrap_or_default())
+    Arc::new(move || {
+        weak.upgrade()
+            .map(|shared| shared.links.shortest_round_trips())
+            .unwrap_or_default()
+    })
 }
 
 /// Chooses the addresses of the node, and listens by `bind`. Also returns why other hosts cannot reach it yet.

@@ -22,7 +22,7 @@ use quinn::{
 use quinn_proto::HashedConnectionIdGenerator;
 
 use self::dialing::DialingEndpoints;
-pub(crate) use self::transport::{KEEP_ALIVE, STREAM_WINDOW};
+pub(crate) use self::transport::STREAM_WINDOW;
 use self::transport::{MAX_PACKET, max_packet};
 use crate::linking::close::Close;
 use crate::network::host::{SocketFactory, any_port_for};

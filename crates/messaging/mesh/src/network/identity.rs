@@ -160,8 +160,11 @@ impl TimeProvider for FixedTime {
     }
 }
 
-/// Prefers AES-128, which is faster than AES-256, and as strong as the keys of X25519 and Ed25519 that it depends on. The dialer's
-/// order counts, so links from earlier releases have AES-256.
+/// Prefers AES-128, which is faster than AES-256, and as strong as the keys of X25519 and Ed25519 that it depends on.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but builds with any C compiler: see DECISIONS"
+)]
 fn provider() -> CryptoProvider {
     let mut provider = rustls::crypto::ring::default_provider();
     let suites = &mut provider.cipher_suites;

@@ -2,7 +2,7 @@
 //!
 //! QUIC needs packets of 1,200 bytes from the first one on, so to a dial a path for smaller packets looks like a dead
 //! host. A node therefore sends a *probe* of any size back as it came. A probe looks like a QUIC packet of a reserved
-//! version: nodes of earlier versions answer a large one with their list of versions (RFC 9000, section 6).
+//! version: other QUIC servers answer a large one with their list of versions (RFC 9000, section 6).
 
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};

@@ -30,7 +30,7 @@ pub struct LaterMessage {
     pub payload_bytes: usize,
     /// Name of the principal that has published it.
     pub publisher: String,
-    /// The node that publishes it; `None` if the answer is of an older node, which has only its own.
+    /// The node that publishes it. Nodes always name it.
     #[serde(default)]
     pub node: Option<NodeId>,
 }

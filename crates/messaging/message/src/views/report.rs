@@ -6,31 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::views::{Selector, Snapshot};
-use crate::{Instance, NodeId, Severity, Timestamp, ZoneName};
-
-/// A snapshot as it is published. [`Snapshot`] itself cannot get further fields.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct NodeReport<State = Snapshot> {
-    #[serde(flatten)]
-    pub snapshot: State,
-    /// The problems that the other fields do not show. Every node sends them.
-    pub own_problems: Option<Vec<OwnProblem>>,
-    /// Number of the known alerts above `info` that are not over. `None` from a node that collects no
-    /// alerts or has not read them yet.
-    pub ongoing_alerts: Option<usize>,
-    /// The running peers with which a link is carried, each with the carriers that lead to it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub carried: BTreeMap<NodeId, Vec<NodeId>>,
-    /// Some pairs of other zones that have never reached each other.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub zones_apart: Vec<[ZoneName; 2]>,
-    /// `None` from a node that keeps no history.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub history: Option<HistoryReport>,
-    /// The memory that it may use: the limit of its unit or container, or that of its host.
-    pub usable_memory_bytes: Option<u64>,
-}
+use crate::views::Selector;
+use crate::{Instance, NodeId, Severity, Timestamp};
 
 /// The history on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

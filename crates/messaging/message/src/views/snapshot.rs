@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::views::group_figures::GroupFigures;
 use crate::views::member::{ClientInfo, Member};
+use crate::views::report::{HistoryReport, OwnProblem};
 use crate::views::zone::OtherZone;
 use crate::{Epoch, Instance, NodeId, Pattern, Timestamp, ZoneName};
 
@@ -80,6 +81,26 @@ pub struct Snapshot<
     /// The work groups by name, as far as they concern messages that the node has published.
     #[serde(default)]
     pub groups: BTreeMap<String, GroupFigures>,
+    /// The problems that the other fields do not show. Only in snapshots that the node publishes.
+    #[serde(default)]
+    pub own_problems: Vec<OwnProblem>,
+    /// Number of the known alerts above `info` that are not over. `None` from a node that collects no alerts or has not read
+    /// them yet.
+    pub ongoing_alerts: Option<usize>,
+    /// The running peers with which a link is carried, each with the carriers that lead to it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub carried: BTreeMap<NodeId, Vec<NodeId>>,
+    /// Some pairs of other zones that have never reached each other. Only in snapshots that the node publishes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub zones_apart: Vec<[ZoneName; 2]>,
+    /// `None` from a node that keeps no history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryReport>,
+    /// The memory that it may use: the limit of its unit or container, or that of its host.
+    pub usable_memory_bytes: Option<u64>,
+    /// The nodes of a release before 0.9.0 that it has refused in the last minutes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_as_too_old: Vec<NodeId>,
 }
 
 /// A node that came from another mesh.

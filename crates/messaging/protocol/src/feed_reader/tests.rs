@@ -142,7 +142,7 @@ fn messages_of_a_queue_group_arrive_once_even_if_the_link_is_cut() {
     let mut all = b.subscribe(INSTANCE, [plain.clone()]).unwrap();
     let slot = b.attach(a.source().clone(), true);
     let mut feed = IncomingFeed::from_start();
-    // The queue group has no members yet, so no member is chosen for the message.
+    // The queue group has no members yet, so no member is chosen for the message. The worker gets a gap.
     publish(&a, &["0"]);
     let mut link = |want_plain: bool, texts: [&str; 2], cut: bool| {
         let mut outgoing = OutgoingFeed::new(INSTANCE, feed.next(), a.head(INSTANCE));
@@ -166,7 +166,10 @@ fn messages_of_a_queue_group_arrive_once_even_if_the_link_is_cut() {
     assert_eq!(texts(&mut all), ["0", "1", "2", "3", "4", "5"]);
     drop(all);
     link(false, ["6", "7"], false);
-    assert_eq!(texts(&mut worker), ["1", "2", "3", "4", "5", "6", "7"]);
+    assert_eq!(
+        texts(&mut worker),
+        ["gap 1-1 unreachable", "1", "2", "3", "4", "5", "6", "7"]
+    );
 }
 
 /// The payloads of the messages that a subscription has received, and the gaps.

@@ -1,5 +1,5 @@
-//! Keeps the [notices](Notice) true for members that cannot do that themselves: those that crash, and those of releases
-//! without notices.
+//! Keeps the [notices](Notice) true for members that cannot do that themselves: those that crash, and those whose own
+//! notice has not arrived.
 //!
 //! Every node observes its zone, but only one writes, the *registrar*: the first by name that is alive and not ephemeral.
 
@@ -30,16 +30,10 @@ pub type Notices = BTreeMap<NodeId, Notice>;
 /// What the certificate of a member says about it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Traits {
-    /// Whether its release writes notices.
-    pub has_notices: bool,
     /// Whether it has the setting `ephemeral`.
     pub is_ephemeral: bool,
     /// Whether it may be a voter of streams.
     pub may_vote: bool,
-    /// Whether its release gives duties to [servers first](crate::carrying::servers_first).
-    pub puts_servers_first: bool,
-    /// Whether its release keeps the [roll](crate::zones::Rolls) of its own zone.
-    pub keeps_roll: bool,
     /// Its setting `zone`.
     pub zone: Option<ZoneName>,
     /// Its setting `domain`.
@@ -123,16 +117,16 @@ impl Registrar {
     pub fn turns<'a>(&'a self, members: &'a [Member], notices: &'a Notices) -> impl Iterator<Item = &'a NodeId> {
         let may_write = |member: &&Member| {
             let traits = self.traits(&member.node);
-            traits.is_some_and(|traits| traits.has_notices && !traits.is_ephemeral)
+            traits.is_some_and(|traits| !traits.is_ephemeral)
                 && Life::of(Some(member), notices.get(&member.node)) == Some(Life::Alive)
         };
         members.iter().filter(may_write).map(|member| &member.node)
     }
 
-    /// The node that writes the rolls: the first in [turn](Self::turns) that has this zone, and whose release enters it, too.
+    /// The node that writes the rolls: the first in [turn](Self::turns) that has this zone.
     pub fn keeper_of_rolls<'a>(&'a self, members: &'a [Member], notices: &'a Notices) -> Option<&'a NodeId> {
-        let keeps = |traits: &Traits| traits.keeps_roll && traits.zone == self.zone;
-        (self.turns(members, notices)).find(|node| self.traits(node).is_some_and(keeps))
+        let is_near = |traits: &Traits| traits.zone == self.zone;
+        (self.turns(members, notices)).find(|node| self.traits(node).is_some_and(is_near))
     }
 
     /// The hosts for the rolls among the `members` of the own zone. One that does not last is listed for a while after it has
@@ -141,7 +135,7 @@ impl Registrar {
         let host = |(node, seen): (&NodeId, &Seen)| {
             let runs = |row: &&Member| row.epoch == seen.epoch && row.state != MemberState::Down && row.inbound;
             let row = row_of(members, node).filter(runs);
-            let is_lasting = seen.traits.has_notices && !seen.traits.is_ephemeral;
+            let is_lasting = !seen.traits.is_ephemeral;
             // A node without a zone is linked with the members of all zones.
             let is_near = self.zone.is_some() || seen.traits.zone.is_none();
             let host = KnownMember {
@@ -225,13 +219,8 @@ impl Registrar {
             };
             Some((node.clone(), Some(notice)))
         });
-        // A member that writes notices removes its own.
-        let is_back = |node: &&NodeId| {
-            row(node).is_some_and(|member| member.state == MemberState::Alive && member.inbound)
-                && self.traits(node).is_some_and(|traits| !traits.has_notices)
-        };
-        let void = notices.keys().filter(is_back).chain(surplus(notices));
-        new.chain(void.map(|node| (node.clone(), None))).collect()
+        let void = surplus(notices).into_iter().map(|node| (node.clone(), None));
+        new.chain(void).collect()
     }
 }
 

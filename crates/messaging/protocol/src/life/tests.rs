@@ -40,10 +40,9 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// `a` observes. `old` runs a release without notices, and `spot` is ephemeral.
+/// `a` observes. `spot` is ephemeral.
 fn registrar(others: &[&str]) -> Registrar {
     let traits = |name: &str| Traits {
-        has_notices: name != "old",
         is_ephemeral: name == "spot",
         ..Traits::default()
     };
@@ -119,12 +118,12 @@ fn a_later_epoch_outranks_an_earlier_one_and_a_stop_outranks_a_guess() {
 }
 
 #[test]
-fn only_members_that_announce_their_stops_last_on_the_roll() {
-    let registrar = registrar(&["b", "gone", "old", "spot"]);
-    let members = ["a", "b", "old"].map(|name| member(name, 1, MemberState::Alive));
+fn ephemeral_members_do_not_last_on_the_roll() {
+    let registrar = registrar(&["b", "gone", "spot"]);
+    let members = ["a", "b"].map(|name| member(name, 1, MemberState::Alive));
     let hosts = registrar.hosts(&members).into_iter();
     let hosts = Vec::from_iter(hosts.map(|of| format!("{} {}", of.host.node, of.is_lasting)));
-    assert_eq!(hosts, ["a true", "b true", "old false", "spot false"]);
+    assert_eq!(hosts, ["a true", "b true", "spot false"]);
 }
 
 #[test]
@@ -148,26 +147,30 @@ fn the_json_form_of_a_notice_is_fixed() {
 
 #[test]
 fn members_that_write_no_notice_get_one_unless_they_are_ephemeral() {
-    let mut registrar = registrar(&["b", "c", "old", "spot"]);
+    let mut registrar = registrar(&["b", "c", "quiet", "spot"]);
     let mut notices = Notices::from([(node("c"), notice(1, Parting::Stops))]);
     let mut members = vec![member("a", 1, MemberState::Own), member("b", 1, MemberState::Down)];
-    assert_eq!(due(&mut registrar, &members, &notices, 1), ["old stops"]);
-    registrar.on_left(&Source::new("old", 1).unwrap(), true);
-    assert_eq!(due(&mut registrar, &members, &notices, 11), ["b lost", "old retired"]);
+    assert_eq!(due(&mut registrar, &members, &notices, 1), ["quiet stops"]);
+    registrar.on_left(&Source::new("quiet", 1).unwrap(), true);
+    assert_eq!(due(&mut registrar, &members, &notices, 11), ["b lost", "quiet retired"]);
 
     notices.insert(node("b"), notice(1, Parting::Forgotten));
-    notices.insert(node("old"), notice(1, Parting::Stops));
+    notices.insert(node("quiet"), notice(1, Parting::Stops));
     assert_eq!(due(&mut registrar, &members, &notices, 12), [""; 0]);
-    members.push(member("old", 2, MemberState::Alive));
-    assert_eq!(due(&mut registrar, &members, &notices, 13), ["old removed"]);
+    members.push(member("quiet", 2, MemberState::Alive));
+    assert_eq!(
+        due(&mut registrar, &members, &notices, 13),
+        [""; 0],
+        "it removes its own notice"
+    );
 }
 
 #[test]
-fn the_first_lasting_member_that_is_alive_and_writes_notices_has_the_turn() {
-    let registrar = registrar(&["b", "old", "spot", "z"]);
+fn the_first_lasting_member_that_is_alive_has_the_turn() {
+    let registrar = registrar(&["b", "spot", "z"]);
     let states = [MemberState::Own, MemberState::Down].into_iter();
-    let states = states.chain([MemberState::Alive; 3]);
-    let members = ["a", "b", "old", "spot", "z"].into_iter().zip(states);
+    let states = states.chain([MemberState::Alive; 2]);
+    let members = ["a", "b", "spot", "z"].into_iter().zip(states);
     let members: Vec<Member> = members.map(|(name, state)| member(name, 1, state)).collect();
     let notices = Notices::from([(node("a"), notice(1, Parting::Retires))]);
     assert_eq!(Vec::from_iter(registrar.turns(&members, &notices)), [&node("z")]);

@@ -1,5 +1,5 @@
 //! The conditions of a search. The node that has a feed checks them, so that only matches are sent. The requester checks
-//! them again, because released nodes send everything.
+//! them again, because an answer may have further messages, such as those that date its notices.
 
 mod block_summary;
 mod filter;
@@ -41,8 +41,6 @@ pub struct Query {
     pub by_own_time: bool,
     /// Whether an answer also has the message before each gap and its last message, which give notices their times.
     pub dates_notices: bool,
-    /// Set by the node that answers, if the requester is of 0.5.0.
-    pub is_of_first_form: bool,
 }
 
 impl Query {
@@ -70,68 +68,29 @@ impl Query {
     }
 }
 
-/// A query as 0.5.0 reads and writes it. That release finds other services, levels and texts in a record.
-#[derive(Debug, Default, PartialEq, Eq, Encode, Decode)]
-#[bincode(crate = "bellwether_message::codec::bincode")]
-struct FirstForm {
-    origins: Vec<String>,
-    services: Vec<String>,
-    severity: String,
-    text: String,
-    until: Option<i64>,
-    last: Option<u32>,
-    skips_summaries: bool,
-}
+/// The fields that precede a query on the wire, where nodes of 0.9.0 expect them: origins, services, severity, text, `until`,
+/// `last` and `skips_summaries`. They are written empty, and skipped.
+type Preamble = (Vec<String>, Vec<String>, String, String, Option<i64>, Option<u32>, bool);
 
-impl FirstForm {
-    /// The conditions that mean the same to 0.5.0. The requester checks the others.
-    fn of(query: &Query) -> Self {
-        Self {
-            origins: query.origins.clone(),
-            until: query.until.filter(|_| !query.by_own_time),
-            last: query.last.filter(|_| !query.by_own_time && !query.reads_content()),
-            skips_summaries: query.skips_summaries,
-            ..Self::default()
-        }
-    }
-
-    fn into_query(self) -> Query {
-        let mut query = Query {
-            origins: self.origins,
-            services: self.services,
-            severity: self.severity,
-            text: self.text,
-            until: self.until,
-            skips_summaries: self.skips_summaries,
-            is_of_first_form: true,
-            ..Query::default()
-        };
-        // The requester would drop some of the matches that this node has counted.
-        query.last = self.last.filter(|_| !query.reads_content());
-        query
-    }
-}
-
-/// The query at the end of a request. Without one, the request has the bytes of released versions. These ignore a query if
-/// they have [`SkipsUnknown`](crate::feature::Feature::SkipsUnknown); others must not be sent one.
-///
-/// The query is written twice: first as far as 0.5.0 may apply it, then whole, which that release skips.
+/// The query at the end of a request. A request without a query ends before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppendedQuery(pub Option<Box<Query>>);
 
 impl Encode for AppendedQuery {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        self.0
-            .as_ref()
-            .map_or(Ok(()), |query| (FirstForm::of(query), query).encode(encoder))
+        let Some(query) = &self.0 else { return Ok(()) };
+        // Nodes of 0.9.0 read one more flag, and would drop the whole query without it.
+        (Preamble::default(), query, false).encode(encoder)
     }
 }
 
 impl<Context> Decode<Context> for AppendedQuery {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let first = FirstForm::decode(decoder).ok();
-        let query = first.map(|first| Query::decode(decoder).unwrap_or_else(|_| first.into_query()));
-        Ok(Self(query.map(Box::new)))
+        if Preamble::decode(decoder).is_err() {
+            return Ok(Self(None));
+        }
+        let (query, _flag) = <(Query, bool)>::decode(decoder)?;
+        Ok(Self(Some(Box::new(query))))
     }
 }
 

@@ -66,7 +66,7 @@ pub struct Roll {
 pub struct RunningHost {
     /// The member, with its zone even if that is the registrar's.
     pub host: KnownMember,
-    /// Whether it is not ephemeral, and its release announces a clean stop.
+    /// Whether it is not ephemeral.
     pub is_lasting: bool,
 }
 

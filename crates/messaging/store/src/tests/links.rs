@@ -26,7 +26,6 @@ fn a_link_that_is_behind_is_sent_messages_from_disk() {
     disk.flip(&file, at);
 
     let mut feed = OutgoingFeed::new(INSTANCE, 1, broker.head(INSTANCE));
-    feed.report_damage();
     feed.replace_patterns(vec![(Pattern::new("t").unwrap(), 1, 1)], broker.head(INSTANCE));
     let mut out = FrameBuffer::default();
     while feed.fill(&broker, &mut out).unwrap().0 == Filled::OnDisk {

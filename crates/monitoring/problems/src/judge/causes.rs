@@ -5,6 +5,7 @@ use std::iter::successors;
 
 use bellwether_message::{NodeId, Severity};
 
+use super::too_old;
 use crate::{About, Check, Facts, Judged, Kind};
 
 /// A longer chain of causes is a circle, which the alerts of programs can form.
@@ -19,11 +20,14 @@ pub(super) fn mark(facts: &Facts, problems: &mut [Judged]) {
     let services = Vec::from_iter(services.map(|service| (service.key.clone(), service.nodes.clone())));
     let unreached = unreached(facts, problems);
     let no_address = facts.asked().map(|asked| Kind::AddressLost.key(asked.as_str()));
+    let refusal = problems.iter().find(|it| it.kind == Kind::NodeTooOld).cloned();
     for problem in &mut *problems {
         let is_about_others = matches!(problem.check, Check::Members | Check::Links | Check::Zones);
         let is_whole =
             |(key, nodes): &&(String, Vec<NodeId>)| is_part_of(&problem.key, key, nodes.iter().map(NodeId::as_str));
+        let refusal = refusal.as_ref().filter(|refusal| too_old::explains(refusal, problem));
         let causes = [
+            refusal.map(|refusal| refusal.key.clone()),
             no_address.clone().filter(|_| is_about_others),
             problem.follows.take(),
             loss(problem, &unreached),
@@ -63,7 +67,12 @@ pub fn is_part_of<'a>(part: &str, whole: &str, hosts: impl IntoIterator<Item = &
 fn unreached(facts: &Facts, problems: &[Judged]) -> BTreeMap<NodeId, String> {
     let mut unreached = BTreeMap::new();
     // A later kind replaces an earlier kind: a node that others reach has not failed, whatever an alert says.
-    for kind in [Kind::NodeStopped, Kind::NodeFailure, Kind::LinkMissing] {
+    for kind in [
+        Kind::NodeStopped,
+        Kind::NodeFailure,
+        Kind::LinkMissing,
+        Kind::NodeTooOld,
+    ] {
         for problem in problems.iter().filter(|problem| problem.kind == kind) {
             let nodes = problem.nodes.iter().filter(|node| !facts.is_up(node));
             let nodes = nodes.filter(|node| kind != Kind::LinkMissing || super::links::is_reached(facts, node));

@@ -99,8 +99,8 @@ fn seen_by<'a>(facts: &'a Facts, of: &'a Snapshot, asked: Option<&NodeId>) -> BT
 /// A link with the carrier itself needs no second carrier.
 fn single_carriers(facts: &Facts, found: &mut Vec<Problem>) {
     let mut links: BTreeMap<&NodeId, BTreeSet<[&NodeId; 2]>> = BTreeMap::new();
-    for report in facts.current_reports() {
-        let node = &report.snapshot.node;
+    for report in facts.snapshots() {
+        let node = &report.node;
         for (peer, carriers) in &report.carried {
             if let [carrier] = &carriers[..]
                 && ![node, peer].contains(&carrier)
@@ -159,7 +159,7 @@ fn zones_apart(facts: &Facts, own: &Snapshot) -> Option<Problem> {
     let mut pairs = BTreeSet::from_iter(unreached.map(|other| [from.min(&other.zone), from.max(&other.zone)]));
     pairs.extend(
         facts
-            .current_reports()
+            .snapshots()
             .flat_map(|report| &report.zones_apart)
             .map(|pair| pair.each_ref()),
     );

@@ -11,9 +11,8 @@ use crate::words::shortened;
 use crate::{Check, Facts, Kind, Problem};
 
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
-    for report in facts.current_reports() {
-        let of = &report.snapshot;
-        let mut problems = Vec::from_iter(report.own_problems.iter().flatten().map(read));
+    for of in facts.snapshots() {
+        let mut problems = Vec::from_iter(of.own_problems.iter().map(read));
         problems.extend(storage(of));
         problems.extend(of.instances.iter().filter_map(|instance| buffer(of, instance)));
         if !of.former_names.is_empty() {
@@ -50,11 +49,11 @@ fn unread_alerts(facts: &Facts) -> Option<Problem> {
     if own.ongoing_alerts.is_some() {
         return None;
     }
-    let mut others = facts.current_reports().filter(|other| other.snapshot.node != *asked);
-    let knowing = others.find(|other| other.ongoing_alerts.unwrap_or(other.snapshot.open_alerts as usize) > 0)?;
+    let mut others = facts.snapshots().filter(|other| other.node != *asked);
+    let knowing = others.find(|other| other.ongoing_alerts.unwrap_or(other.open_alerts as usize) > 0)?;
     let words = format!(
         "alerts could not be checked: {} has some, but {asked} collects none or has just started",
-        knowing.snapshot.node
+        knowing.node
     );
     Some(Problem::new(Kind::NotChecked, Check::Alerts, words))
 }

@@ -49,7 +49,7 @@ fn mesh() -> Facts {
 }
 
 fn snapshot<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Snapshot {
-    &mut facts.reports.get_mut(&id(node)).unwrap().snapshot
+    facts.reports.get_mut(&id(node)).unwrap()
 }
 
 /// `c` has been absent for so long that only its life is left at the `losers`.
@@ -318,7 +318,7 @@ fn the_problems_of_files_name_their_instances() {
         {"instance": "alerts", "max_payload_bytes": 1, "unknown_files": ["x.tar"], "copies_wanted": 1, "copies_behind": ["b"]},
     ]));
     let reported = own::reported(own::files(&id("a"), &instances));
-    facts.reports.get_mut(&id("a")).unwrap().own_problems = Some(reported);
+    facts.reports.get_mut(&id("a")).unwrap().own_problems = reported;
     assert_eq!(
         Vec::from_iter(judge(&facts).problems.iter().map(ToString::to_string)),
         [

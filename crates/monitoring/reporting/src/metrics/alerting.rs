@@ -326,6 +326,7 @@ fn problem(engine: &ThresholdEngine, key: &SiblingsKey, level: ThresholdSeverity
     // For silences and routes. Without that selection, one alert could be about several services.
     problem.context.extend(
         threshold
+            .rule
             .labels
             .get("service")
             .map(|service| ("service".to_owned(), json!(service))),

@@ -33,7 +33,7 @@ pub(super) async fn run(node: &MetricsPart) {
             let tables = node.tables();
             let thresholds = tables.engine.watching(SERIES.name).iter();
             errors.selected = thresholds
-                .filter_map(|it| it.labels.get(SERIES.label).cloned())
+                .filter_map(|it| it.rule.labels.get(SERIES.label).cloned())
                 .collect();
         }
         if next <= backlog.head {

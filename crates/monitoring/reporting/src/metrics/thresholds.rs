@@ -149,8 +149,8 @@ impl MetricTable {
 
 impl MetricsPart {
     pub(crate) fn add_threshold(&self, rule: ThresholdRule) -> Result<(), AddRuleError> {
-        let (labels, scope) = (BTreeMap::new(), ThresholdScope::Node);
-        self.tables().engine.add(Threshold { rule, labels, scope })
+        let scope = ThresholdScope::Node;
+        self.tables().engine.add(Threshold { rule, scope })
     }
 
     /// A threshold of the mesh with that id takes over, with the alerts.
@@ -230,7 +230,6 @@ fn key_of(id: &str) -> String {
 fn configured(settings: &IntegrationSettings) -> Vec<Threshold> {
     Vec::from_iter(settings.thresholds.iter().map(|rule| Threshold {
         rule: rule.clone(),
-        labels: settings.threshold_labels.get(&rule.id).cloned().unwrap_or_default(),
         scope: ThresholdScope::Config,
     }))
 }

@@ -305,14 +305,20 @@ impl ReportingNode {
     }
 }
 
+impl AsRef<Self> for ReportingNode {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
 impl LogBridge {
     /// Starts publishing on this node, a `&Node`, beginning with the buffered records, until it stops. After that the
     /// bridge may be attached to another node. Must be called on a tokio runtime.
     ///
     /// # Errors
     /// [`AttachError`]; nothing has changed.
-    pub fn attach(&self, node: &ReportingNode) -> Result<(), AttachError> {
-        self.attach_to(&node.state.logs)
+    pub fn attach(&self, node: &impl AsRef<ReportingNode>) -> Result<(), AttachError> {
+        self.attach_to(&node.as_ref().state.logs)
     }
 }
 
@@ -321,7 +327,7 @@ impl EmitterPool {
     ///
     /// # Errors
     /// [`StartPoolError`]; no task is left behind.
-    pub fn start(node: &ReportingNode, settings: EmitterSettings) -> Result<Self, StartPoolError> {
-        Self::start_at(&node.state.emitters, settings)
+    pub fn start(node: &impl AsRef<ReportingNode>, settings: EmitterSettings) -> Result<Self, StartPoolError> {
+        Self::start_at(&node.as_ref().state.emitters, settings)
     }
 }

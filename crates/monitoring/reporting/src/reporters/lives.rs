@@ -113,7 +113,10 @@ impl Ephemeral {
 pub(crate) fn reports_as_overdue(node: &Context, mesh: &Mesh, member: &MemberLife) -> bool {
     let now = node.now();
     let had_time = member.since >= Some(now.before(node.uptime())) || node.uptime() >= OTHERS_START_WITHIN;
-    member.is_overdue(now) && had_time && is_reported_here(mesh, member) && mesh.reports_on(&member.node)
+    let is_own_to_report = is_reported_here(mesh, member) && mesh.reports_on(&member.node);
+    // A member that is refused for its release runs. The alert about the refusal has the remedy.
+    let may_be_refused = || mesh.is_alone_among_too_old() || mesh.too_old().contains(&member.node);
+    member.is_overdue(now) && had_time && is_own_to_report && !may_be_refused()
 }
 
 /// Whether this node's zone reports on an absent member. For a zone that was shut down, the first zone that has reached it does.

@@ -55,7 +55,11 @@ pub(super) async fn watch_links(node: ReportersPart, mesh: Mesh) {
         };
         // An ephemeral node that can only dial out may be a laptop that was taken home.
         let is_excused = |other: &Unlinked| other.inbound && mesh.is_ephemeral(&other.node);
-        let reported = unlinked.iter().filter(|other| !is_excused(other));
+        // The alert about the refusal stands for these.
+        let too_old = mesh.too_old();
+        let reported = unlinked
+            .iter()
+            .filter(|other| !is_excused(other) && !too_old.contains(&other.node));
         let troubled = reported.map(|other| other.node.clone());
         reporter.check((troubled, &linked), wait, |peers| {
             let advice = match peers.iter().all(|peer| without_lane.contains(peer)) {

@@ -191,7 +191,7 @@ impl Paging {
         names.find_map(|name| Some(self.members.get_key_value(name)?.0.as_str()))
     }
 
-    /// Nodes of release 0.4.0 have no profile, but put their tags into their own alerts.
+    /// Of a host without a profile, the tags are those in its own alert, as release 0.4.0 has stored it.
     fn tags_of(&self, host: Option<&str>, node: &AffectedNode) -> Tags {
         match host.and_then(|host| self.profile(host)) {
             Some(profile) => profile.tags.clone(),

@@ -25,14 +25,35 @@ const EVICTION_BATCH: usize = 1_024;
 /// Stands for the series that an alert has no room to name. No labels have this text.
 pub(crate) const UNNAMED: &str = "further series";
 
-/// A rule with what [`ThresholdRule`] has no fields for. The nodes share and store it as this JSON.
+/// A rule, and where it holds.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredThreshold", into = "StoredThreshold")]
 pub struct Threshold {
     pub rule: ThresholdRule,
-    /// It applies only to series with all of these labels.
-    pub labels: Labels,
     pub scope: ThresholdScope,
+}
+
+/// The JSON that nodes share and store, which has the labels beside the rule.
+#[derive(Serialize, Deserialize)]
+struct StoredThreshold {
+    rule: ThresholdRule,
+    labels: Labels,
+    scope: ThresholdScope,
+}
+
+impl From<Threshold> for StoredThreshold {
+    fn from(Threshold { mut rule, scope }: Threshold) -> Self {
+        let labels = std::mem::take(&mut rule.labels);
+        Self { rule, labels, scope }
+    }
+}
+
+impl From<StoredThreshold> for Threshold {
+    fn from(StoredThreshold { rule, labels, scope }: StoredThreshold) -> Self {
+        let rule = ThresholdRule { labels, ..rule };
+        Self { rule, scope }
+    }
 }
 
 /// Where a threshold holds, and for how long.
@@ -53,6 +74,7 @@ impl Threshold {
         self.rule.applies_to(&id.name, &id.component)
             && (self.rule.component.is_some() || !id.is_queue_of_bus())
             && self
+                .rule
                 .labels
                 .iter()
                 .all(|(name, value)| id.labels.get(name) == Some(value))
@@ -63,7 +85,7 @@ impl Threshold {
         let all = format!(", {labels}, ");
         let has =
             |(name, value): (&String, &String)| all.contains(&format!(", {}, ", labels_text([(&**name, &**value)])));
-        labels == UNNAMED || self.labels.iter().all(has)
+        labels == UNNAMED || self.rule.labels.iter().all(has)
     }
 }
 
@@ -163,7 +185,7 @@ impl ThresholdEngine {
                 .entry(threshold.rule.metric_name.clone())
                 .or_default()
                 .push(threshold.clone());
-            for (name, value) in &threshold.labels {
+            for (name, value) in &threshold.rule.labels {
                 self.selected.entry(name.clone()).or_default().insert(value.clone());
             }
         }
@@ -173,7 +195,7 @@ impl ThresholdEngine {
             let Some((old, new)) = before.get(&key.rule).zip(present) else {
                 return false;
             };
-            if (&old.rule, &old.labels) != (&new.rule, &new.labels) {
+            if old.rule != new.rule {
                 siblings.on_changed(new);
             }
             new.rule.applies_to(&old.rule.metric_name, &key.component)

@@ -91,10 +91,11 @@ impl Client {
         let number = ack.origin.is_none().then_some(ack.sequence);
         let mut answering = Box::pin(async move {
             let answered = match (answers_all && answer == Answer::Done, wants_confirmation) {
-                (true, true) => node.answer_jobs_through(&group, &job).await,
-                (true, false) => node.answer_jobs_through_unconfirmed(&group, &job).await,
+                (true, true) => node.internals().answer_jobs_through(&group, &job).await,
+                (true, false) => node.internals().answer_jobs_through_unconfirmed(&group, &job).await,
                 (false, true) => node.answer_job(&group, &job, answer).await,
                 (false, false) => node
+                    .internals()
                     .answer_jobs_unconfirmed(&group, [(job, answer)])
                     .await
                     .into_iter()
@@ -109,7 +110,7 @@ impl Client {
                 }
                 // The client has not got the first confirmation.
                 Err(AnswerError::NotWaiting) if let Some(number) = number.filter(|_| wants_confirmation) => {
-                    let is_done = Box::pin(node.confirm_done(&group, number)).await;
+                    let is_done = Box::pin(node.internals().confirm_done(&group, number)).await;
                     is_done.then(|| (String::new(), Vec::new()))
                 }
                 // It came too late or was lost: the client must not consider the message done.
@@ -138,7 +139,7 @@ impl Client {
         let (node, group) = (self.server.node.clone(), known.group.clone());
         let answers: Vec<_> = known.done.drain(..).map(|job| (job, Answer::Done)).collect();
         let mut answering = Box::pin(async move {
-            let outcomes = node.answer_jobs_unconfirmed(&group, answers).await;
+            let outcomes = node.internals().answer_jobs_unconfirmed(&group, answers).await;
             for err in outcomes.into_iter().filter_map(Result::err) {
                 tracing::debug!(%err, "a NATS client has answered a message in vain");
             }

@@ -44,7 +44,7 @@ impl Client {
     pub(in crate::client) fn answer_publisher(&mut self, view: &View, reply: &[u8], id: MessageId, is_duplicate: bool) {
         let to = String::from_utf8_lossy(reply);
         let (node, name) = (self.server.node.clone(), view.name().to_owned());
-        let time = node.published_at(&id).unwrap_or_else(Timestamp::now);
+        let time = node.internals().published_at(&id).unwrap_or_else(Timestamp::now);
         let must_store = view.config.storage == StreamStorage::File;
         if !must_store && !node.is_on_disk(id.instance) {
             return self.respond(&to, "", &publish_answer(&name, &id, time, is_duplicate));
@@ -53,7 +53,10 @@ impl Client {
             let storing = async {
                 if must_store {
                     // The view may have been created on another node just now.
-                    node.keep_on_disk(id.instance).await.map_err(|err| err.to_string())?;
+                    node.internals()
+                        .keep_on_disk(id.instance)
+                        .await
+                        .map_err(|err| err.to_string())?;
                 }
                 node.stored(&id).await.map_err(|err| err.to_string())
             };

@@ -192,7 +192,7 @@ impl ServerContext {
     }
 
     async fn done_by(&self, group: &GroupName) -> Result<Vec<DoneBefore>, AdoptError> {
-        self.node.group_done(group).await.map_err(|node| {
+        self.node.internals().group_done(group).await.map_err(|node| {
             AdoptError::Failed(format!(
                 "the node `{node}` does not say what `{group}` has done: repeat the request when all nodes are running"
             ))

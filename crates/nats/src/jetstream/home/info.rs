@@ -34,7 +34,7 @@ impl Call {
         let (config, stream) = (home.config.clone(), Stream::Home(home));
         if config.follows_interest() {
             // Clients look at the state right after they have published or acknowledged.
-            self.server.node.remove_unneeded(name).await;
+            self.server.node.internals().remove_unneeded(name).await;
         }
         let may_read = may_receive_all(self.session.caller(), stream.instance(), &stream.patterns()).is_ok();
         let figures = match may_read || info.settings.copies > 0 {

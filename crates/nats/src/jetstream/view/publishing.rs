@@ -65,7 +65,7 @@ pub(crate) async fn check_last(
     expected: u64,
 ) -> Result<u64, ApiError> {
     let node = &server.node;
-    let checked = node.newest_seq(view.instance);
+    let checked = node.internals().newest_seq(view.instance);
     let selection = Selection {
         instance: view.instance,
         patterns: Pattern::new(topic.as_str()).into_iter().collect(),

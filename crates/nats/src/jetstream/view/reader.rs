@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
+use bellwether::subscriptions::GapCause;
 use bellwether::work::GroupBegin;
-use bellwether::{Delivery, Envelope, GapCause, Instance, Pattern, Timestamp};
+use bellwether::{Delivery, Envelope, Instance, Pattern, Timestamp};
 use bellwether_access::Session;
 use bellwether_delivery::{Beginning, ClientSubscription, Refusal, SubscriptionEvent, SubscriptionFilter};
 use bellwether_lock::Mutex;

@@ -38,7 +38,7 @@ impl Call {
         let _claim = known.is_none().then(|| self.claim_stream()).transpose()?;
         let before = json!(self.view().ok().as_ref().map(|view| &view.config));
         if config.storage != StreamStorage::Memory
-            && let Err(err) = self.server.node.keep_on_disk(instance).await
+            && let Err(err) = self.server.node.internals().keep_on_disk(instance).await
             && config.storage == StreamStorage::File
         {
             return Err(ApiError::stream_config(format!(

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::durable::streams::Streams;
+use crate::internals::Internals;
 use crate::messaging::event_types::EventTypes;
 use crate::node::Node;
 
@@ -55,18 +56,29 @@ enum Cause {
 }
 
 impl Node {
+    /// Answers the members at which a backup begins.
+    pub(crate) fn answer_backup_contents(&self) {
+        let Some(mesh) = self.mesh() else { return };
+        // The mesh must not keep the whole node alive, which has the lock of the data directory.
+        let (streams, groups, types) = (self.streams(), self.groups_state().clone(), self.event_types().clone());
+        mesh.answer(&CONTENTS, move |()| {
+            std::future::ready(Some(names_in(&streams, &groups, &types)))
+        });
+    }
+}
+
+impl Internals<'_> {
     /// Waits until this node knows all streams, work groups and event types that the members within its reach know. Fails
     /// after about ten seconds, or at once if the node is cut off.
-    #[doc(hidden)]
-    pub async fn await_backup_contents(&self) -> Result<(), ContentsUnknown> {
-        let Some(mesh) = self.mesh() else { return Ok(()) };
+    pub async fn await_backup_contents(self) -> Result<(), ContentsUnknown> {
+        let Some(mesh) = self.node.mesh() else { return Ok(()) };
         let (until, mut lacking) = (Instant::now() + KNOWN_WITHIN, None::<BTreeSet<Name>>);
         loop {
             let cause = if !mesh.has_joined() {
                 Cause::NotJoined
             } else if let Some(mut names) = names_at_others(mesh).await {
                 // Only names from the first answers count: in a busy mesh, some definition is always on its way.
-                let own = names_in(&self.streams(), self.groups_state(), self.event_types());
+                let own = names_in(&self.node.streams(), self.node.groups_state(), self.node.event_types());
                 names.retain(|name| !own.contains(name) && lacking.as_ref().is_none_or(|before| before.contains(name)));
                 match lacking.insert(names).first() {
                     Some(name) => Cause::Behind(name.clone()),
@@ -76,21 +88,11 @@ impl Node {
                 Cause::CutOff
             };
             if Instant::now() >= until || (mesh.has_joined() && mesh.is_cut_off()) {
-                let node = self.id().clone();
+                let node = self.node.id().clone();
                 return Err(ContentsUnknown { node, cause });
             }
             sleep(PAUSE).await;
         }
-    }
-
-    /// Answers the members at which a backup begins.
-    pub(crate) fn answer_backup_contents(&self) {
-        let Some(mesh) = self.mesh() else { return };
-        // The mesh must not keep the whole node alive, which has the lock of the data directory.
-        let (streams, groups, types) = (self.streams(), self.groups_state().clone(), self.event_types().clone());
-        mesh.answer(&CONTENTS, move |()| {
-            std::future::ready(Some(names_in(&streams, &groups, &types)))
-        });
     }
 }
 
@@ -111,9 +113,7 @@ fn names_in(streams: &Streams, groups: &Groups, types: &EventTypes) -> BTreeSet<
 async fn names_at_others(mesh: &Mesh) -> Option<BTreeSet<Name>> {
     let (answers, mut missing) = mesh.ask_all(&CONTENTS, mesh.recent_others(), &()).all().await;
     missing.retain(|_, reason| *reason != NoAnswer::Away);
-    // An earlier release refuses the question, which shows that it is reached.
-    let is_reached =
-        !answers.is_empty() || missing.is_empty() || missing.values().any(|reason| *reason == NoAnswer::Refused);
+    let is_reached = !answers.is_empty() || missing.is_empty();
     let names = answers.into_values().flatten().collect();
     (is_reached && !mesh.is_cut_off()).then_some(names)
 }

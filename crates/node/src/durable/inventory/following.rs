@@ -58,7 +58,7 @@ pub(crate) fn follow_inventories(node: Node) -> impl Future<Output = ()> {
 impl Follower {
     async fn run(mut self) {
         let (node, mut skipped) = (self.node.clone(), 0);
-        let mut ticks = node.interval(PERIOD);
+        let mut ticks = node.reporting().interval(PERIOD);
         let mut members = 1;
         loop {
             let is_due = tokio::select! {
@@ -161,7 +161,11 @@ impl Follower {
             let Some(inventory) = known.find(|inventory| inventory.epoch == *epoch) else {
                 return false;
             };
-            let waits = node.integration().enabled() && node.keeper().is_waiting(Kind::WorkLost, &inventory.subject());
+            let waits = node.integration().enabled()
+                && node
+                    .reporting()
+                    .keeper()
+                    .is_waiting(Kind::WorkLost, &inventory.subject());
             if !waits {
                 node.inventories().remove(inventory);
             }
@@ -197,7 +201,8 @@ fn turn(node: &Node, lives: &[MemberLife]) -> Duration {
 
 fn has_alert(node: &Node, inventory: &Inventory) -> bool {
     let subject = inventory.subject();
-    node.keeper()
+    node.reporting()
+        .keeper()
         .open(Kind::WorkLost)
         .iter()
         .any(|alert| alert.subject == subject)
@@ -225,7 +230,12 @@ impl Node {
                 raise_work_lost(self, Loss::Forgotten, &inventory);
             }
             // Otherwise the inventory stays for the next node whose turn it is.
-            if self.integration().enabled() && !self.keeper().is_waiting(Kind::WorkLost, &inventory.subject()) {
+            if self.integration().enabled()
+                && !self
+                    .reporting()
+                    .keeper()
+                    .is_waiting(Kind::WorkLost, &inventory.subject())
+            {
                 self.inventories().remove(inventory);
             }
         }

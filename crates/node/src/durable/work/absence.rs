@@ -65,12 +65,12 @@ fn is_worked_on(figures: &GroupFigures) -> bool {
 pub(crate) async fn report_problems(node: &Node) {
     let (mut watched, mut deletions) = (BTreeMap::new(), Deletions::new(node));
     let mut in_force = period(node);
-    let mut ticks = node.interval(in_force);
+    let mut ticks = node.reporting().interval(in_force);
     loop {
         ticks.tick().await;
         if in_force != period(node) {
             in_force = period(node);
-            ticks = node.interval(in_force);
+            ticks = node.reporting().interval(in_force);
         }
         if node.integration().enabled() {
             let figures = node.group_figures();
@@ -81,14 +81,14 @@ pub(crate) async fn report_problems(node: &Node) {
 }
 
 fn period(node: &Node) -> Duration {
-    match node.absent_after() {
+    match node.reporting().absent_after() {
         Duration::ZERO => MAX_PERIOD,
         absent_after => (absent_after / CHECKS).clamp(MIN_PERIOD, MAX_PERIOD),
     }
 }
 
 async fn check(node: &Node, own: BTreeMap<GroupName, GroupFigures>, watched: &mut BTreeMap<GroupName, Watched>) {
-    let (keeper, absent_after) = (node.keeper(), node.absent_after());
+    let (keeper, absent_after) = (node.reporting().keeper(), node.reporting().absent_after());
     watched.retain(|group, _| own.contains_key(group));
     let to_end = keeper.offered(KIND);
     // Together, since each may wait for a node that does not answer.
@@ -110,7 +110,7 @@ async fn check(node: &Node, own: BTreeMap<GroupName, GroupFigures>, watched: &mu
         let (Ok((figures, unanswered)), Some(seen)) = (figures, watched.get_mut(&group)) else {
             continue;
         };
-        seen.had_worker |= figures.acknowledged > 0 || node.has_had_worker(&group);
+        seen.had_worker |= figures.acknowledged > 0 || node.internals().has_had_worker(&group);
         if !is_worked_on(&figures) {
             without_workers.insert(group.to_string(), (figures.pending, unanswered));
         }

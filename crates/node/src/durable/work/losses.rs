@@ -43,8 +43,8 @@ impl Deletions {
             let context = json!({"group": group, "deleted": deleted, "remedy": Kind::JobsDeleted.row().remedy});
             let problem = Problem::new(Kind::JobsDeleted, group, words).context(context);
             match risen_at.replace(now).is_some_and(|at| now < at + ONE_LOSS_WITHIN) {
-                true => node.keeper().hold(problem),
-                false => node.keeper().happened(problem),
+                true => node.reporting().keeper().hold(problem),
+                false => node.reporting().keeper().happened(problem),
             }
         }
     }
@@ -82,7 +82,7 @@ pub(crate) fn raise_work_lost(node: &Node, loss: Loss, inventory: &Inventory) {
     for item in inventory.items.iter().filter(|item| !is_logged(item)) {
         tracing::error!(member = %inventory.node, lost = item.words(inventory.is_final), "work is lost with a node");
     }
-    node.keeper().happened(work_lost(loss, inventory));
+    node.reporting().keeper().happened(work_lost(loss, inventory));
 }
 
 fn work_lost(loss: Loss, inventory: &Inventory) -> Problem {

@@ -15,11 +15,15 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Reports once in each interval of the node's metrics. A group without jobs at this node is reported once more, with zeros.
 pub(crate) async fn report_metrics(node: Node) {
     let mut before: BTreeMap<GroupName, (GroupFigures, bool)> = BTreeMap::new();
-    let (mut ticks, mut reported_at) = (node.interval(CHECK_EVERY), node.uptime());
+    let (mut ticks, mut reported_at) = (node.reporting().interval(CHECK_EVERY), node.uptime());
     loop {
         ticks.tick().await;
         let period = node.uptime().saturating_sub(reported_at);
-        if node.metrics_interval().is_none_or(|interval| period < interval) {
+        if node
+            .reporting()
+            .metrics_interval()
+            .is_none_or(|interval| period < interval)
+        {
             continue;
         }
         reported_at = node.uptime();
@@ -36,7 +40,8 @@ pub(crate) async fn report_metrics(node: Node) {
                     "done": done, "repeated": repeated, "dead": dead, "pending": now.pending,
                     "unanswered": now.unacknowledged, "workers": now.workers, "period_ms": period.as_millis(),
                 });
-                node.report_subscription_metrics(STORE, group.as_str(), metrics);
+                node.reporting()
+                    .report_subscription_metrics(STORE, group.as_str(), metrics);
             }
             (group, (now, is_active))
         };

@@ -33,7 +33,7 @@ pub struct MeshLater {
     pub messages: Vec<WaitingMessage>,
     /// Whether there are more.
     pub has_more: bool,
-    /// Nodes that have not told theirs: they are away, or of an earlier version.
+    /// Nodes that have not told theirs, because they are away or starting.
     pub missing: Vec<NodeId>,
 }
 

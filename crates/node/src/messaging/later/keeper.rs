@@ -239,7 +239,10 @@ impl Keeper {
             return Ok((accepted, None));
         }
         let attempt = Attempt { key: None, first_sent };
-        if let Some(id) = node.published_before(message.instance, &message.draft, attempt)? {
+        if let Some(id) = node
+            .internals()
+            .published_before(message.instance, &message.draft, attempt)?
+        {
             return Err(LaterError::Published { id });
         }
         if node.broker().refuses_publishes_in(message.instance) {

@@ -1,7 +1,5 @@
 //! What a node that watches rooms asks each node, and the answer. The asked node remembers nothing of the asker.
 
-use std::collections::BTreeSet;
-
 use bellwether_message::Epoch;
 use serde::{Deserialize, Serialize};
 
@@ -13,11 +11,10 @@ pub(super) struct Question {
     pub(super) epoch: Epoch,
     /// The version of the previous answer.
     pub(super) since: Option<u64>,
-    /// The [buckets](Room::bucket) of the rooms whose changes are wanted. Empty for a node that
-    /// [reads the bits](Answer::reads_bits).
-    pub(super) buckets: BTreeSet<u32>,
-    /// The same buckets, in a size that does not grow with the rooms.
-    #[serde(default)]
+    /// Always empty. Nodes of 0.9.0 cannot read a question without this field.
+    #[serde(skip_deserializing)]
+    pub(super) buckets: [u32; 0],
+    /// The [buckets](Room::bucket) of the rooms whose changes are wanted, in a size that does not grow with the rooms.
     pub(super) bits: BucketBits,
     /// The rooms of which all entries are wanted.
     pub(super) rooms: Vec<Room>,
@@ -28,7 +25,7 @@ pub(super) struct Question {
 impl Question {
     pub(super) fn wants_changes_in(&self, room: &Room) -> bool {
         let bucket = room.bucket();
-        self.bits.0[bucket as usize / 64] & 1 << (bucket % 64) != 0 || self.buckets.contains(&bucket)
+        self.bits.0[bucket as usize / 64] & 1 << (bucket % 64) != 0
     }
 }
 
@@ -56,8 +53,8 @@ pub(super) struct Answer {
     pub(super) changes: Vec<(Room, u64, Option<Entry>)>,
     /// As many of the wanted rooms as fit.
     pub(super) rooms: Vec<(Room, Vec<Entry>)>,
-    /// Whether the node reads [`Question::bits`]. Nodes of 0.7.0 do not.
-    #[serde(default)]
+    /// Always true. Without it, nodes of 0.9.0 also list all their buckets in each question.
+    #[serde(skip_deserializing)]
     pub(super) reads_bits: bool,
 }
 

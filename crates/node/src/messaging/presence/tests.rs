@@ -174,7 +174,7 @@ fn a_person_who_runs_through_rooms_holds_few_places() {
     let answer = clients.answer(&Question {
         epoch: Epoch(1),
         since: None,
-        buckets: [].into(),
+        buckets: [],
         bits: Default::default(),
         rooms,
         waits: false,
@@ -183,7 +183,7 @@ fn a_person_who_runs_through_rooms_holds_few_places() {
     assert_eq!(entries.sum::<usize>(), MAX_LEAVERS);
 }
 
-/// The rules of a watching node, and of the nodes that it asks. A member without clients refuses, as a released node does.
+/// The rules of a watching node, and of the nodes that it asks. A member without clients refuses, as a node does while it starts.
 #[derive(Default)]
 struct Nodes {
     views: Views,
@@ -194,18 +194,16 @@ struct Nodes {
     refusals: usize,
     /// Bytes of all questions.
     asked_bytes: usize,
-    /// The fields of questions and answers that the other side does not know.
-    unknown_fields: &'static [&'static str],
 }
 
 impl Nodes {
-    fn new(current: &[&str], released: &[&str]) -> Self {
+    fn new(current: &[&str], refusing: &[&str]) -> Self {
         let mut this = Self::default();
         let clients = current
             .iter()
             .map(|node| (source(node).node, OwnClients::new(&source(node))));
         this.clients.extend(clients);
-        let living = current.iter().chain(released).map(|node| (source(node).node, Epoch(1)));
+        let living = current.iter().chain(refusing).map(|node| (source(node).node, Epoch(1)));
         this.views.set_nodes(&living.collect(), Vec::new());
         this
     }
@@ -219,8 +217,8 @@ impl Nodes {
         while self.now < end {
             for (node, serial, question) in self.views.take_questions(self.now) {
                 self.asked_bytes += serde_json::to_vec(&question).unwrap().len();
-                let (question, clients) = (self.as_read(&question), self.clients.get(&node));
-                let answer = clients.map(|clients| self.as_read(&clients.answer(&question)));
+                let (question, clients) = (as_read(&question), self.clients.get(&node));
+                let answer = clients.map(|clients| as_read(&clients.answer(&question)));
                 self.refusals += usize::from(answer.is_none());
                 let changes = answer.iter().flat_map(|answer| &answer.changes);
                 self.sent.extend(changes.map(|(room, ..)| room.clone()));
@@ -230,13 +228,6 @@ impl Nodes {
             self.now += BATCH;
             assert!(self.views.tick(self.now).is_continue());
         }
-    }
-
-    fn as_read<T: Serialize + DeserializeOwned>(&self, written: &T) -> T {
-        let mut json = serde_json::to_value(written).unwrap();
-        let fields = json.as_object_mut().unwrap();
-        fields.retain(|field, _| !self.unknown_fields.contains(&field.as_str()));
-        serde_json::from_value(json).unwrap()
     }
 
     /// The number of entries in a watched room, and its missing nodes.
@@ -250,13 +241,17 @@ impl Nodes {
     }
 }
 
+fn as_read<T: Serialize + DeserializeOwned>(written: &T) -> T {
+    serde_json::from_value(serde_json::to_value(written).unwrap()).unwrap()
+}
+
 #[test]
-fn a_released_node_is_named_as_missing_and_rarely_asked() {
-    let mut nodes = Nodes::new(&["a"], &["old"]);
+fn a_node_that_refuses_is_named_as_missing_and_rarely_asked() {
+    let mut nodes = Nodes::new(&["a"], &["starting"]);
     nodes.at("a").enter(&room("r"), "ann", Data::default()).unwrap();
     let _watcher = nodes.views.watch(&room("r"), None, nodes.now);
     nodes.run_for(BATCH);
-    assert_eq!(nodes.list(&room("r")), (1, json!(["old"])));
+    assert_eq!(nodes.list(&room("r")), (1, json!(["starting"])));
     nodes.run_for(Duration::from_secs(100));
     assert!(nodes.refusals < 20, "{}", nodes.refusals);
 }
@@ -299,14 +294,18 @@ fn a_further_room_is_asked_for_in_few_bytes_however_many_are_watched() {
 }
 
 #[test]
-fn changes_arrive_if_either_node_does_not_know_the_bits() {
+fn questions_and_answers_have_the_fields_that_the_last_release_reads() {
     let mut nodes = Nodes::new(&["a"], &[]);
-    nodes.unknown_fields = &["bits", "reads_bits"];
     let _watcher = nodes.views.watch(&room("r"), None, nodes.now);
-    nodes.run_for(2 * BATCH);
-    nodes.at("a").enter(&room("r"), "ann", Data::default()).unwrap();
-    nodes.run_for(BATCH);
-    assert_eq!(nodes.list(&room("r")), (1, json!([])));
+    let (_, _, question) = nodes.views.take_questions(nodes.now).remove(0);
+    assert_eq!(json!(question)["buckets"], json!([]));
+
+    // The first question of a node of 0.9.0 lists its buckets beside the bits.
+    let mut listing = json!(question);
+    listing["buckets"] = json!([room("r").bucket()]);
+    let listing: Question = serde_json::from_value(listing).unwrap();
+    assert!(listing.wants_changes_in(&room("r")));
+    assert_eq!(json!(nodes.at("a").answer(&listing))["reads_bits"], true);
 }
 
 #[test]

@@ -46,8 +46,6 @@ struct Asked {
     epoch: Epoch,
     /// The version of its last answer. `None` while nothing is known.
     version: Option<u64>,
-    /// What its last answer has [said](Answer::reads_bits).
-    reads_bits: bool,
     /// The rooms that it has yet to send.
     lacking: BTreeSet<Room>,
     /// The rooms that did not fit, each with the time at which it is asked for again.
@@ -110,12 +108,11 @@ impl Views {
                 Some(_) => asked.lacking.iter().take(ROOMS_AT_ONCE).cloned().collect(),
                 None => self.rooms.keys().take(ROOMS_AT_ONCE).cloned().collect(),
             };
-            let buckets = || self.buckets.keys().copied();
             let question = Question {
                 epoch: asked.epoch,
                 since: asked.version,
-                buckets: buckets().filter(|_| !asked.reads_bits).collect(),
-                bits: buckets().collect(),
+                buckets: [],
+                bits: self.buckets.keys().copied().collect(),
                 waits: rooms.is_empty() && asked.failing_since.is_none(),
                 rooms,
             };
@@ -137,7 +134,6 @@ impl Views {
             Err(reason) => return asked.on_failure(reason, now),
         };
         (asked.version, asked.failing_since) = (Some(answer.version), None);
-        asked.reads_bits = answer.reads_bits;
         if answer.has_gap {
             asked.lacking = self.rooms.keys().cloned().collect();
             asked.postponed.clear();
@@ -239,7 +235,6 @@ impl Asked {
         Self {
             epoch,
             version: None,
-            reads_bits: false,
             lacking: BTreeSet::new(),
             postponed: BTreeMap::new(),
             open: None,
@@ -265,7 +260,7 @@ impl Asked {
 
     fn on_failure(&mut self, reason: NoAnswer, now: Duration) {
         let failing_for = now.saturating_sub(*self.failing_since.get_or_insert(now));
-        // A released node always refuses, and a node that is starting does for a moment.
+        // A node refuses while it starts, which can take long.
         if reason == NoAnswer::Refused {
             self.not_before = now + failing_for.clamp(BATCH, ASK_AGAIN_AFTER);
         }

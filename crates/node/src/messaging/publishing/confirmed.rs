@@ -10,6 +10,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{Attempt, Outcome, PublishedOnce};
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// The result of [`Node::publish_confirmed`].
@@ -58,31 +59,22 @@ impl Node {
         confirm: Confirm,
         within: Duration,
     ) -> Result<Confirmed, PublishConfirmedError> {
-        let publishing = self.publish_once_confirmed(instance, draft, Attempt::default(), confirm, within);
+        let publishing =
+            self.internals()
+                .publish_once_confirmed(instance, draft, Attempt::default(), (confirm, within), &|_| {});
         Ok(publishing.await?.0)
     }
+}
 
-    /// Publishes a message [once](Self::publish_once), and waits like [`publish_confirmed`](Self::publish_confirmed).
-    /// Also returns whether it was published before.
+impl Internals<'_> {
+    /// Publishes a message [once](Node::publish_once), and waits like [`publish_confirmed`](Node::publish_confirmed).
+    /// Calls `on_published` for a new message before it waits. Also returns whether the message was published before.
     ///
     /// # Errors
     /// [`PublishConfirmedError`]; nothing was published now, except with
     /// [`NotStored`](PublishConfirmedError::NotStored).
     pub async fn publish_once_confirmed(
-        &self,
-        instance: Instance,
-        draft: &Draft,
-        attempt: Attempt<'_>,
-        confirm: Confirm,
-        within: Duration,
-    ) -> Result<(Confirmed, bool), PublishConfirmedError> {
-        (self.publish_once_telling(instance, draft, attempt, (confirm, within), &|_| {})).await
-    }
-
-    /// Like [`publish_once_confirmed`](Self::publish_once_confirmed), and calls `on_published` for a new message before it waits.
-    #[doc(hidden)]
-    pub async fn publish_once_telling(
-        &self,
+        self,
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
@@ -90,7 +82,7 @@ impl Node {
         on_published: &(dyn Fn(&MessageId) + Sync),
     ) -> Result<(Confirmed, bool), PublishConfirmedError> {
         let deadline = Instant::now() + within;
-        let mesh = self.mesh();
+        let mesh = self.node.mesh();
         let holders = mesh.and_then(|mesh| mesh.copy_holders(instance));
         let topic = canonical_topic(instance, &draft.topic);
         let peers = match (mesh, &holders, confirm) {
@@ -99,7 +91,7 @@ impl Node {
         };
         let available = holders.as_ref().map_or(peers.len(), Vec::len);
         let mut required = match confirm {
-            Confirm::All if holders.is_some() => self.broker().settings(instance).copies,
+            Confirm::All if holders.is_some() => self.node.broker().settings(instance).copies,
             Confirm::Peers(count) => count,
             Confirm::None | Confirm::Local | Confirm::All => 0,
         };
@@ -115,15 +107,15 @@ impl Node {
                 },
             });
         }
-        let PublishedOnce { id, is_duplicate } = self.publish_once(instance, draft, attempt)?;
+        let PublishedOnce { id, is_duplicate } = self.node.publish_once(instance, draft, attempt)?;
         if !is_duplicate {
             on_published(&id);
         }
         if confirm != Confirm::None {
-            self.stored(&id).await?;
+            self.node.stored(&id).await?;
         }
         // Messages of an earlier epoch are not confirmed any more.
-        let is_present = id.epoch == self.epoch();
+        let is_present = id.epoch == self.node.epoch();
         let mut outcomes = match (mesh, holders) {
             _ if required == 0 => Vec::new(),
             (Some(mesh), Some(holders)) if is_present => {

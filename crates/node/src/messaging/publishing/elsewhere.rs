@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::attempts::{Attempts, MessageKey, Publisher};
 use super::Attempt;
+use crate::internals::Internals;
 use crate::messaging::later::{AcceptedLater, LaterMessages};
 use crate::node::Node;
 
@@ -90,7 +91,34 @@ pub(crate) struct Elsewhere {
 
 /// # Publish once at several nodes
 impl Node {
-    /// Finds out whether another node has a message already, before this node [publishes](Self::publish_once) it. Does
+    /// Asks all other nodes for earlier attempts to publish a message. `None` if this node stops meanwhile.
+    async fn find_attempts(&self, message: &MessageKey, first_sent: Option<Duration>) -> Option<Answers> {
+        let first_sent_ms = first_sent.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
+        let (sender, answers) = oneshot::channel();
+        self.send_to_others(|question, senders| {
+            question.messages.push((message.clone(), first_sent_ms));
+            senders.push(sender);
+        });
+        // The question is not even sent if the node has stopped just before.
+        timeout(2 * WITHIN, answers).await.ok()?.ok()
+    }
+
+    /// Adds something to the next question, and has it sent.
+    fn send_to_others(&self, add: impl FnOnce(&mut Question, &mut Vec<oneshot::Sender<Answers>>)) {
+        let mut waiting = self.messaging().elsewhere.waiting.lock();
+        let (question, senders) = &mut *waiting;
+        let is_first = question.messages.is_empty() && question.withdrawn.is_empty();
+        add(question, senders);
+        drop(waiting);
+        if is_first {
+            self.supervisor()
+                .spawn("ask for earlier attempts", send_question(self.clone()));
+        }
+    }
+}
+
+impl Internals<'_> {
+    /// Finds out whether another node has a message already, before this node [publishes](Node::publish_once) it. Does
     /// not search for a message that this node has, or without an idempotency key. `is_first`: the publisher would say
     /// if there had been an earlier attempt.
     ///
@@ -98,16 +126,16 @@ impl Node {
     /// [`PublishError::UnknownOutcome`] if a node may have published the message that cannot be asked, or is about to;
     /// [`PublishError::Closed`] if this node is stopping.
     pub async fn search_elsewhere(
-        &self,
+        self,
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
         is_first: bool,
     ) -> Result<Searched, PublishError> {
-        let (Some(mesh), Some(key)) = (self.mesh(), attempt.key_of(draft)) else {
+        let (Some(mesh), Some(key)) = (self.node.mesh(), attempt.key_of(draft)) else {
             return Ok(Searched::New(UnderWay(None)));
         };
-        let attempts = &self.messaging().elsewhere.attempts;
+        let attempts = &self.node.messaging().elsewhere.attempts;
         if is_first && attempts.lock().has_none_of_others() {
             return Ok(Searched::New(UnderWay(None)));
         }
@@ -127,20 +155,20 @@ impl Node {
             return Ok(Searched::New(UnderWay(None)));
         }
         // Its links end, too. Without them, the outcome would seem to be unknown, and publishers would give up.
-        if self.broker().refuses_publishes_in(instance) {
+        if self.node.broker().refuses_publishes_in(instance) {
             return Err(PublishError::Closed);
         }
         attempts.lock().begin(&message);
-        let under_way = UnderWay(Some((self.clone(), message.clone())));
+        let under_way = UnderWay(Some((self.node.clone(), message.clone())));
         if attempt.first_sent.is_some() && timeout(JOINED_WITHIN, mesh.joined()).await.is_err() {
             return Err(PublishError::UnknownOutcome);
         }
-        let Some(answers) = self.find_attempts(&message, attempt.first_sent).await else {
+        let Some(answers) = self.node.find_attempts(&message, attempt.first_sent).await else {
             return Err(PublishError::UnknownOutcome);
         };
         let mut publishers = attempts.lock().of_others(&message);
-        let knows_earlier = knows_earlier_epochs(self.broker(), &message, self.uptime());
-        let mut answered = HashMap::from([(self.id().clone(), (self.epoch(), knows_earlier))]);
+        let knows_earlier = knows_earlier_epochs(self.node.broker(), &message, self.node.uptime());
+        let mut answered = HashMap::from([(self.node.id().clone(), (self.node.epoch(), knows_earlier))]);
         let (mut is_unknown, mut is_complete) = (false, true);
         for (Publisher { node, epoch }, knowledge) in answers {
             match knowledge {
@@ -177,35 +205,14 @@ impl Node {
 
     /// The message that an earlier attempt has published on a topic, at any node. `None` if that node no longer retains it,
     /// or does not answer.
-    #[doc(hidden)]
-    pub async fn first_message(&self, id: &MessageId, topic: &Topic) -> Option<Envelope> {
-        let finding = find_message(self.broker(), self.mesh(), id, Pattern::new(topic.as_str()).ok()?);
+    pub async fn first_message(self, id: &MessageId, topic: &Topic) -> Option<Envelope> {
+        let finding = find_message(
+            self.node.broker(),
+            self.node.mesh(),
+            id,
+            Pattern::new(topic.as_str()).ok()?,
+        );
         timeout(2 * WITHIN, finding).await.ok()?
-    }
-
-    /// Asks all other nodes for earlier attempts to publish a message. `None` if this node stops meanwhile.
-    async fn find_attempts(&self, message: &MessageKey, first_sent: Option<Duration>) -> Option<Answers> {
-        let first_sent_ms = first_sent.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
-        let (sender, answers) = oneshot::channel();
-        self.send_to_others(|question, senders| {
-            question.messages.push((message.clone(), first_sent_ms));
-            senders.push(sender);
-        });
-        // The question is not even sent if the node has stopped just before.
-        timeout(2 * WITHIN, answers).await.ok()?.ok()
-    }
-
-    /// Adds something to the next question, and has it sent.
-    fn send_to_others(&self, add: impl FnOnce(&mut Question, &mut Vec<oneshot::Sender<Answers>>)) {
-        let mut waiting = self.messaging().elsewhere.waiting.lock();
-        let (question, senders) = &mut *waiting;
-        let is_first = question.messages.is_empty() && question.withdrawn.is_empty();
-        add(question, senders);
-        drop(waiting);
-        if is_first {
-            self.supervisor()
-                .spawn("ask for earlier attempts", send_question(self.clone()));
-        }
     }
 }
 

@@ -11,6 +11,7 @@ use bellwether_store::Disk;
 use bellwether_store::history::HistoryFiles;
 
 use super::has_configured_storage;
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// The instances in memory that are written behind their publishers. They have a copy, too.
@@ -69,14 +70,16 @@ pub(crate) fn open(
 impl Node {
     /// Whether the replays of clients read the history of an instance. A node that keeps none reads that of the others.
     pub(crate) fn reads_history(&self, instance: Instance) -> bool {
-        self.has_history(instance) || self.broker().settings(instance).copies == 0 && self.may_be_in_history(instance)
+        self.has_history(instance)
+            || self.broker().settings(instance).copies == 0 && self.internals().may_be_in_history(instance)
     }
+}
 
+impl Internals<'_> {
     /// Whether the history of this node, or of another member, may have messages of an instance.
-    #[doc(hidden)]
-    pub fn may_be_in_history(&self, instance: Instance) -> bool {
+    pub fn may_be_in_history(self, instance: Instance) -> bool {
         let elsewhere = |mesh: &Mesh| !mesh.others().iter().all(|node| mesh.is_without(node, Feature::History));
         let can_have = WRITTEN.contains(&instance) || STORED.contains(&instance);
-        self.has_history(instance) || can_have && self.mesh().is_some_and(elsewhere)
+        self.node.has_history(instance) || can_have && self.node.mesh().is_some_and(elsewhere)
     }
 }

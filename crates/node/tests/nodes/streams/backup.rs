@@ -31,6 +31,7 @@ async fn put(node: &Node, topic: &str, text: &str) -> u64 {
 /// Adds the next part to a backup, as it would be read from a file. Returns whether more follows.
 async fn save_next(node: &Node, name: &StreamName, parts: &mut Vec<BackupPart>) -> bool {
     let part = node
+        .internals()
         .save_part(name, parts.last().map(BackupPart::cursor))
         .await
         .unwrap();
@@ -49,7 +50,7 @@ async fn save(node: &Node, name: &StreamName) -> Vec<BackupPart> {
 
 async fn restore(node: &Node, parts: &[BackupPart]) -> Result<(), NotRestored> {
     for part in parts {
-        node.restore_part(part.clone(), || {}).await?;
+        node.internals().restore_part(part.clone(), || {}).await?;
     }
     Ok(())
 }
@@ -334,11 +335,23 @@ async fn a_backup_begins_again_when_its_home_was_restarted() {
     for _ in 0..4 {
         put(&a, "orders:1", &"x".repeat(LARGE)).await;
     }
-    let first = a.save_part(&orders(), None).await.unwrap();
-    assert!(!a.save_part(&orders(), Some(first.cursor())).await.unwrap().is_first());
+    let first = a.internals().save_part(&orders(), None).await.unwrap();
+    assert!(
+        !a.internals()
+            .save_part(&orders(), Some(first.cursor()))
+            .await
+            .unwrap()
+            .is_first()
+    );
     a.shutdown().await;
     let a = lab.start("a", &[]).await;
-    assert!(a.save_part(&orders(), Some(first.cursor())).await.unwrap().is_first());
+    assert!(
+        a.internals()
+            .save_part(&orders(), Some(first.cursor()))
+            .await
+            .unwrap()
+            .is_first()
+    );
 }
 
 #[tokio::test]
@@ -383,7 +396,7 @@ async fn a_home_without_its_voters_gives_no_backup() {
     put(&a, "orders:1", "perhaps not the last").await;
     b.shutdown().await;
     c.shutdown().await;
-    let saved = a.save_part(&orders(), None).await;
+    let saved = a.internals().save_part(&orders(), None).await;
     assert!(matches!(saved, Err(StreamError::NoMajority(_))), "{saved:?}");
     a.shutdown().await;
 }

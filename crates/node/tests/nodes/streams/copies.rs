@@ -40,7 +40,7 @@ pub(crate) async fn lose(lab: &Lab, node: Node) {
 
 /// Stops a node that hands over no stream, as if it had crashed after its last write.
 async fn stop_in_place(node: &Node) {
-    let mesh = node.mesh().unwrap();
+    let mesh = node.internals().mesh().unwrap();
     mesh.announce_parting(bellwether_mesh::Parting::StopsWithAll, None)
         .await;
     node.shutdown().await;

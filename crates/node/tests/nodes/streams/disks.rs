@@ -394,7 +394,7 @@ async fn all_nodes_hear_that_appends_fail_without_another_voter_until_the_disk_w
     disk.set(Fault::None);
     patiently("the alert ends", async || disk_alert(&b).is_none().then_some(())).await;
     append(&b, "two", Expect::Version(1)).await.unwrap();
-    assert_eq!(a.disk_trouble(), None);
+    assert_eq!(a.internals().disk_trouble(), None);
     stop_all([a, b]).await;
 }
 

@@ -5,8 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bellwether::status::StorageProblem;
 use bellwether::streams::{Append, AppendError, Expect, ReadStream, StreamSettings, WhenDone};
-use bellwether::{Instance, Node, StorageProblem};
+use bellwether::{Instance, Node};
 use bellwether_store::Disk;
 use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_tests::deadline::{eventually, patiently, soon, until};

@@ -26,8 +26,8 @@ async fn with_new_stream(lab: &Lab, has_copy: bool) -> [Node; 2] {
     let [a, b] = linked([start(lab, "a", &[&b]).await, b]).await;
     publish(&a, "too early");
     publish(&b, "too early");
-    let published_by = b.timestamp();
-    until("the clock moves", || a.timestamp() > published_by).await;
+    let published_by = b.internals().timestamp();
+    until("the clock moves", || a.internals().timestamp() > published_by).await;
     a.streams().set(&orders(), with_copies(has_copy.into())).await.unwrap();
     [a, b]
 }

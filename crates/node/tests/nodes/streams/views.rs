@@ -107,11 +107,14 @@ async fn a_new_view_is_built_from_the_beginning_beside_the_old_one() {
     project(&mut old, 1, &mut old_balances).await;
     project(&mut new, 20, &mut new_balances).await;
     assert_eq!(
-        b.outcome_through(&name, last, Duration::ZERO).await,
+        b.internals().outcome_through(&name, last, Duration::ZERO).await,
         Ok(MessageOutcome::Open)
     );
     project(&mut new, 1, &mut new_balances).await;
-    assert_eq!(b.outcome_through(&name, last, SOON).await, Ok(MessageOutcome::Done));
+    assert_eq!(
+        b.internals().outcome_through(&name, last, SOON).await,
+        Ok(MessageOutcome::Done)
+    );
     assert_eq!(new_balances, old_balances);
 }
 
@@ -129,7 +132,10 @@ async fn a_dead_letter_is_not_done_until_it_was_sent_again_also_after_a_restart(
         soon("an event", worker.next()).await.unwrap().give_up("no");
     }
     project(&mut worker, 1, &mut BTreeMap::new()).await;
-    assert_eq!(a.outcome_through(&name, 3, SOON).await, Ok(MessageOutcome::Dead));
+    assert_eq!(
+        a.internals().outcome_through(&name, 3, SOON).await,
+        Ok(MessageOutcome::Dead)
+    );
     a.send_dead_letter_again(&name, &next_message(&mut letters).await.id())
         .await
         .unwrap();

@@ -46,7 +46,7 @@ async fn a_group_writes_nothing_for_messages_that_it_does_not_select() {
         assert!(node.streams().remove_message(&orders(), last).await.unwrap());
         assert_eq!(writes().await, before);
     }
-    let outcome = node.outcome_through(&group, last, Duration::ZERO).await;
+    let outcome = node.internals().outcome_through(&group, last, Duration::ZERO).await;
     assert_eq!(outcome.unwrap(), MessageOutcome::Done);
     last = append(&node, "orders:us:1", "unwanted").await;
     assert_eq!(node.group_figures()[&group].progress.as_ref().unwrap().done, last);

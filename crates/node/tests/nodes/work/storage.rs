@@ -85,7 +85,7 @@ async fn an_instance_can_be_put_on_disk_with_its_messages_and_groups() {
     drop(worker);
     assert!(!a.is_on_disk(AUDIT));
     for _ in 0..2 {
-        a.keep_on_disk(AUDIT).await.unwrap();
+        a.internals().keep_on_disk(AUDIT).await.unwrap();
     }
     a.publish(AUDIT, &draft("t:x", "new")).unwrap();
     a.all_stored(AUDIT).await.unwrap();

@@ -1,6 +1,6 @@
 //! Which hosts an incident names, and its update when a failure spreads or shrinks.
 //!
-//! [`Incident`] cannot get further fields, so reserved fields of its context hold that state, and what else its later notices need.
+//! In a stored [`Incident`], reserved fields of its context hold that state, and what else its later notices need.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -89,8 +89,10 @@ fn the_labels_of_a_threshold_come_from_the_layer_that_has_the_thresholds() {
         Config::resolve(file(stronger).unwrap().over(weaker))
             .unwrap()
             .integration
-            .threshold_labels
+            .thresholds
+            .remove(0)
+            .labels
     };
-    assert_eq!(labels("")["deep"]["queue"], "mail");
+    assert_eq!(labels("")["queue"], "mail");
     assert!(labels(rule).is_empty());
 }

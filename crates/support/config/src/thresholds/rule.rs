@@ -3,6 +3,8 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+use std::collections::BTreeMap;
+
 use bellwether_message::named;
 use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
@@ -35,6 +37,9 @@ pub struct ThresholdRule {
     /// The component whose values are checked. Default: all components, each as its own series.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub component: Option<String>,
+    /// The rule applies only to series with all of these labels. Default: none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Whether the limits are minimums or maximums.
     pub kind: ThresholdKind,
     /// Values beyond this limit raise a warning. Default: none. At least one of `warning` and `critical` is required.
@@ -123,6 +128,7 @@ impl ThresholdRule {
             id: id.into(),
             metric_name: metric_name.into(),
             component: None,
+            labels: BTreeMap::new(),
             kind,
             warning: None,
             critical: None,

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use bellwether::{ContentType, Draft, Node, Topic};
+use bellwether::messages::ContentType;
+use bellwether::{Draft, Node, Topic};
 use tokio::time::Duration;
 
 use super::INSTANCE;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use bellwether::{ContentType, Delivery, Draft, Instance, Member, MemberState, Node, NodeId, Pattern, Topic};
+use bellwether::messages::ContentType;
+use bellwether::{Delivery, Draft, Instance, Member, Node, NodeId, Pattern, Topic};
+use bellwether::status::MemberState;
 use tokio::time::{Duration, sleep};
 
 use super::{Arrivals, Channels, Inbox};

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bellwether::{Config, Instance, Layer, Overflow};
+use bellwether::config::{Layer, Overflow};
+use bellwether::{Config, Instance};
 use serde_json::json;
 
 use crate::lab::*;
@@ -36,7 +37,7 @@ async fn independent_scaling_and_configuration() {
         }
         let counters = pair.b.counters(instance);
         until("all messages have arrived", || counters.received.value() == 100).await;
-        let dropped = counters.dropped(bellwether::DropReason::SlowSubscriber).value();
+        let dropped = counters.dropped(bellwether::status::DropReason::SlowSubscriber).value();
         assert_eq!(dropped > 0, instance == Instance::Metrics, "{instance}: {dropped}");
         drop(unread);
     }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use bellwether::{AlertState, DropReason, Instance, InstanceInfo};
+use bellwether::Instance;
+use bellwether::alerts::AlertState;
+use bellwether::status::{DropReason, InstanceInfo};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -38,7 +40,7 @@ async fn metrics_to_track() {
     assert_eq!((idle.received, idle.delivered, idle.subscriptions), (0, 0, 0));
     // The nodes are ready, and the subscription is live on both.
     assert!(pair.a.readiness().ready && pair.b.readiness().ready);
-    assert!(pair.b.became_live(&audit).await.is_complete());
+    assert!(pair.b.internals().became_live(&audit).await.is_complete());
 }
 
 /// Too many failed publications result in an alert. The node checks every five seconds.

@@ -1,6 +1,7 @@
 //! Requirements from the tests of ExESDB Gater.
 
-use bellwether::{ContentType, Delivery, Draft, Instance};
+use bellwether::messages::ContentType;
+use bellwether::{Delivery, Draft, Instance};
 use serde_json::json;
 
 use crate::lab::*;

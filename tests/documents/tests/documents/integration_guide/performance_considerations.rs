@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bellwether::Instance;
 use bellwether::catalogue::all_types;
-use bellwether::{Instance, IntegrationSettings};
+use bellwether::config::IntegrationSettings;
 use serde_json::json;
 use tokio::time::Instant;
 

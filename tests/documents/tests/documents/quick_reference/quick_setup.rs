@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use bellwether::{Config, Instance, Layer, Node, Sent};
+use bellwether::config::Layer;
+use bellwether::integration::Sent;
+use bellwether::{Config, Instance, Node};
 use serde_json::json;
 
 use crate::lab::*;

@@ -1,6 +1,8 @@
 //! Commands for debugging, and nodes whose clocks differ.
 
-use bellwether::{Host, Instance, Subscriber, Timestamp};
+use bellwether::host::Host;
+use bellwether::status::Subscriber;
+use bellwether::{Instance, Timestamp};
 
 use crate::lab::*;
 

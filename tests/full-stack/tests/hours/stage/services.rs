@@ -1,6 +1,6 @@
 //! Stories about services that do not run on every host: daily jobs, hosts that are shut down, and programs behind a balancer.
 
-use bellwether::AlertState;
+use bellwether::alerts::AlertState;
 use bellwether_full_stack::clock;
 use serde_json::json;
 use tokio::time::sleep;

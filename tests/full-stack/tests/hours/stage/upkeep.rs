@@ -83,8 +83,12 @@ fn alerts_that_a_full_disk_refuses_page_once_and_end() {
                 let refused = node.publish(Instance::Alerts, &critical(&format!("{name} alone")));
                 assert!(matches!(refused, Err(PublishError::Storage(_))), "{refused:?}");
                 let in_run = format!("{name} in a run");
-                let (_, refused) =
-                    node.publish_many(Instance::Alerts, &mut critical(""), [in_run.as_bytes()].into_iter());
+                let (_, refused) = node.internals().publish_many(
+                    Instance::Alerts,
+                    &mut critical(""),
+                    [in_run.as_bytes()].into_iter(),
+                    &mut Default::default(),
+                );
                 assert!(refused.is_err());
                 assert!(
                     node.integration()
@@ -95,7 +99,10 @@ fn alerts_that_a_full_disk_refuses_page_once_and_end() {
                 stage.pass_minute().await;
                 assert_eq!([stage.calls_about(&name), stage.calls_about(&key)], [(3, 3), (1, 1)]);
             }
-            stage.fire(host, json!({"labels": firing["labels"], "endsAt": node.timestamp()}));
+            stage.fire(
+                host,
+                json!({"labels": firing["labels"], "endsAt": node.internals().timestamp()}),
+            );
             stage.pass_minute().await;
             assert_eq!(stage.calls_about(&key), (0, 1));
             stage.fleet.host(host).disk.set_full(false);
@@ -255,7 +262,7 @@ fn a_service_stays_listed_when_its_host_dies_with_both_nodes_that_have_its_card(
                 stage.pass_minute().await;
             }
             stage.report_cart(&[5], "healthy", json!({})).await;
-            let ranked = stage.fleet.node(5).mesh().unwrap().ranked_for("n5");
+            let ranked = stage.fleet.node(5).internals().mesh().unwrap().ranked_for("n5");
             let others = Vec::from_iter(ranked.iter().map(crate::fleet::hosts::number).filter(|host| *host != 5));
             stage.kill(&[5, others[0], others[1]]).await;
             stage.pass_minute().await;

@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn every_cause_of_a_gap_has_a_text() {
-        use bellwether::GapCause;
+        use bellwether::subscriptions::GapCause;
         for cause in [
             GapCause::SlowSubscriber,
             GapCause::Disconnected,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bellwether::subscriptions::{Filter, Query};
-use bellwether_client::{Beginning, Client, Delivery, Item, Subscribe, SubscribeError, Subscription};
+use bellwether_client::{Beginning, Client, Delivery, Item, Subscribe, Subscription};
 use bellwether_message::{Instance, Timestamp};
 use tokio::time::sleep;
 
@@ -33,8 +33,6 @@ pub(super) struct Search<'a> {
     filter: Filter,
     /// The services of which the node sends lines; all if empty.
     services: Vec<String>,
-    /// The node is of 0.5.0, which reads other levels, services and texts in a record, and no times.
-    is_old_node: bool,
     /// Whether the node sends the lines that do not match, too.
     filters_here: bool,
     /// Whether the node sends all matches, although only the last are wanted.
@@ -66,7 +64,6 @@ impl<'a> Search<'a> {
             client,
             filter: Filter::new(query),
             services: query.services.clone(),
-            is_old_node: false,
             filters_here: false,
             counts_here: false,
             around: Around::new(options.around.unwrap_or(0).into()),
@@ -121,7 +118,7 @@ impl<'a> Search<'a> {
     }
 
     async fn read_retained(&mut self, mut missing: Missing) -> Result<Found, Failure> {
-        let mut subscription = self.open().await?;
+        let mut subscription = self.request().open().await?;
         let sorts = !self.options.follow && !self.options.arrival;
         // Whether the lines to print are known only at the end.
         let must_hold = self.filter.query().last.is_some() || self.options.around > Some(0) && !self.filters_here;
@@ -191,29 +188,12 @@ impl<'a> Search<'a> {
         self.output.flush()
     }
 
-    async fn open(&mut self) -> Result<Subscription, Failure> {
-        loop {
-            match self.request().open().await {
-                Err(SubscribeError::Call { source }) if source.to_string().contains("unknown parameter") => {}
-                opened => return Ok(opened?),
-            }
-            if self.is_old_node {
-                let hint = "Ask a newer node with --node, which also finds the lines of this one, or use `bellwether tail logging`.";
-                return Err(Failure::new("this node is of a release that cannot search logs").hint(hint));
-            }
-            let query = self.filter.query();
-            (self.is_old_node, self.filters_here) = (true, true);
-            self.counts_here = query.reads_content() || query.by_own_time || self.options.around > Some(0);
-            self.services.clear();
-        }
-    }
-
     fn request(&self) -> Subscribe {
-        let (query, is_new) = (self.filter.query(), !self.is_old_node);
+        let query = self.filter.query();
         let mut request = (self.client.subscribe([(Instance::Logging, all_topics())]))
             .parameter("records", [true])
-            .parameter("gap_times", is_new.then_some(true))
-            .parameter("own_time", is_new.then_some(query.by_own_time))
+            .parameter("gap_times", [true])
+            .parameter("own_time", [query.by_own_time])
             .parameter("host", &self.options.hosts)
             .parameter("service", &self.services)
             .parameter("last", query.last.filter(|_| !self.counts_here));
@@ -228,7 +208,7 @@ impl<'a> Search<'a> {
         if let Some(since) = query.since.or(needs_all.then_some(0)) {
             request = request.from(Beginning::Time(Timestamp::from_millis(since)));
         }
-        match query.until.filter(|_| is_new || !query.by_own_time) {
+        match query.until {
             _ if self.options.follow => request,
             Some(end) => request
                 .parameter("until", [Timestamp::from_millis(end)])

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use bellwether::{Epoch, Instance, MessageId, NodeId};
+use bellwether::messages::Epoch;
+use bellwether::{Instance, MessageId, NodeId};
 
 /// Checks that every node receives every message once, in the order of its feed.
 #[derive(Debug, Default)]

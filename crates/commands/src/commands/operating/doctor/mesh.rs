@@ -148,6 +148,9 @@ mod tests {
         );
         let stream = of(Kind::StreamAway, Some("node_failure:c"));
         assert_eq!(together(&[&stream]).unwrap().advice.unwrap(), stream.remedy);
+        let of_refused = of(Kind::StreamAway, Some("node_too_old:mesh"));
+        let advice = together(&[&of_refused]).unwrap().advice.unwrap();
+        assert_eq!(advice, "nothing more: this ends with node_too_old:mesh");
     }
 
     #[test]

@@ -93,8 +93,8 @@ async fn collect(client: &Client, removes_foreign: bool) -> Result<MeshState, Ca
     let (mut facts, mut clocks) = (Facts::default(), Clocks::default());
     // If the stream ends, continue with the snapshots received so far.
     snapshots::collect(client, &members, |report| {
-        clocks.record(&report.snapshot, Timestamp::now());
-        facts.reports.insert(report.snapshot.node.clone(), report);
+        clocks.record(&report, Timestamp::now());
+        facts.reports.insert(report.node.clone(), report);
     })
     .await?;
     // After the snapshots, so that a member that has stopped meanwhile is not taken for silent.

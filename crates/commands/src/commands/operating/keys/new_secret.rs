@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use anyhow::{Context, anyhow};
-use bellwether::Secrets;
+use bellwether::config::Secrets;
 use bellwether_message::MIN_SECRET_BYTES;
 use bellwether_text::{secret, to_utf8};
 use zeroize::Zeroizing;

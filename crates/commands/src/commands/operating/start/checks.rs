@@ -76,6 +76,7 @@ impl Checks {
             .extract_if(.., |name, handle| checks.get(name) != Some(&handle.settings))
         {
             self.node
+                .internals()
                 .keeper()
                 .release(certificate::KIND, &certificate::subject(&self.node, &name));
         }
@@ -114,7 +115,7 @@ impl Checks {
 
     /// Ends the alerts about the certificates of checks that were removed, also before this start. Call it at intervals.
     pub(super) fn end_former_alerts(&self) {
-        self.node.keeper().end_where(certificate::KIND, |alert| {
+        self.node.internals().keeper().end_where(certificate::KIND, |alert| {
             let check = alert.text("service").and_then(|name| self.running.get(name));
             !check.is_some_and(|check| matches!(check.settings.probe(), Ok(Probe::Http(_))))
         });
@@ -228,7 +229,9 @@ impl Check {
             let details = [("interval_ms", json!(reports_every)), ("output", json!(output))];
             let details = Map::from_iter(details.map(|(name, value)| (name.to_owned(), value)));
             let again_within = node.services().report_check(&self.name, status.name().into(), details);
-            node.metric_table().record_check(&self.name, began.elapsed());
+            node.internals()
+                .metric_table()
+                .record_check(&self.name, began.elapsed());
             due_at = began + again_within.unwrap_or(interval).min(interval);
             let run = CheckRun {
                 check: self.name.clone(),
@@ -303,7 +306,10 @@ impl Check {
             Target::Unit(name, crashes) => {
                 progress.waits_for = Some("systemd");
                 let unit = Properties::of_unit(name).await?;
-                let failing = node.keeper().subjects(bellwether_problems::Kind::ServiceHealthFailure);
+                let failing = node
+                    .internals()
+                    .keeper()
+                    .subjects(bellwether_problems::Kind::ServiceHealthFailure);
                 let may_be_failing = failing.contains(&self.name) || !node.alerts().is_up_to_date();
                 Ok(unit::judge(name, &unit, crashes, may_be_failing, since_boot()))
             }

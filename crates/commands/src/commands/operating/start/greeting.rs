@@ -18,7 +18,7 @@ pub(super) async fn greet(node: &Node, http: Option<String>) -> Infallible {
                 "Programs connect to {http}, and the dashboard is at {http}/dashboard"
             ));
         }
-        if let Some(mesh) = node.mesh() {
+        if let Some(mesh) = node.internals().mesh() {
             mesh.joined().await;
             let _ = mesh.watch_members().wait_for(|members| members.len() > 1).await;
             let living = mesh.living();

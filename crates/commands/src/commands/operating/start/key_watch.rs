@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use bellwether::Secrets;
 use bellwether::audit::Change;
+use bellwether::config::Secrets;
 use bellwether_message::Timestamp;
 use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ impl Reloader {
     pub(super) async fn check_key_file(&mut self) {
         let is_in_use = |secrets: Secrets| secrets.is_same(&self.current.secrets);
         let differs = self.keys.read().await.is_some_and(|read| !read.is_ok_and(is_in_use));
-        let (keeper, host) = (self.node.keeper(), self.node.id());
+        let (keeper, host) = (self.node.internals().keeper(), self.node.id());
         let problem = |words: String| Problem::new(Kind::KeysNotLoaded, host, words).context(json!({"node": host}));
         if std::mem::replace(&mut self.keys.has_differed, differs) && differs {
             keeper.hold(problem(format!(
@@ -105,9 +105,10 @@ impl Reloader {
             self.current.secrets = secrets;
             let change = Change::new("configuration", self.node.id().as_str(), "reload");
             self.node
+                .internals()
                 .audit(BY, change.fields(json!({"changed": [SECRETS], "needs_restart": []})));
             // The listeners follow the node by themselves, but perhaps only after the answer.
-            if let Some(keyring) = self.node.watch_key_ring() {
+            if let Some(keyring) = self.node.internals().watch_key_ring() {
                 self.live_settings.access.replace_keyring(&keyring.borrow());
             }
         }

@@ -163,7 +163,7 @@ impl Listeners {
 /// Passes the keys of the node to the access control, now and whenever the cluster secrets are replaced: the keys of
 /// tokens are derived from them. Never returns.
 async fn follow_keys(node: &Node, access: &Access) {
-    let Some(mut keyring) = node.watch_key_ring() else {
+    let Some(mut keyring) = node.internals().watch_key_ring() else {
         return std::future::pending().await;
     };
     loop {

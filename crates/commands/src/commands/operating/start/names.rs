@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use bellwether::{Config, ConfigError};
+use bellwether::Config;
+use bellwether::config::ConfigError;
 use tokio::time::{Instant, sleep};
 
 use crate::failure::Failure;

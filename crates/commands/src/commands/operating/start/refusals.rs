@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// be refused themselves. Call this on the node's thread, which wakes up anyway. The thread that serves clients can
 /// then sleep while nothing is refused.
 pub(super) async fn watch(access: &Access, node: &Node) -> Infallible {
-    let mut ticks = node.interval(PERIOD);
+    let mut ticks = node.internals().interval(PERIOD);
     loop {
         ticks.tick().await;
         report_due(access, node);

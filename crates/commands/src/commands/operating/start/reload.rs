@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use bellwether::audit::Change;
-use bellwether::config::TlsFiles;
-use bellwether::{Config, ConfigError, Node};
+use bellwether::config::{ConfigError, TlsFiles};
+use bellwether::{Config, Node};
 use bellwether_gateway::Reloaded;
 use bellwether_message::Timestamp;
 use bellwether_outside::Endpoints;
@@ -77,6 +77,7 @@ impl Reloader {
                 let change = Change::new("configuration", self.node.id().as_str(), "reload");
                 let change = change.fields(json!({"changed": changed, "needs_restart": needs_restart}));
                 self.node
+                    .internals()
                     .audit(by, change.values(&before, &shown_settings(&self.current)));
                 let (changed, needs_restart) = (changed.join(" "), needs_restart.join(" "));
                 let unchanged = reloaded.unchanged;
@@ -102,7 +103,7 @@ impl Reloader {
 
     /// Raises or ends the alert about a refused reload. The sender of a signal learns nothing of the refusal.
     fn report(&self, refusal: Option<&anyhow::Error>) {
-        let (keeper, host) = (self.node.keeper(), self.node.id());
+        let (keeper, host) = (self.node.internals().keeper(), self.node.id());
         let problem = |words: String| Problem::new(Kind::ReloadRefused, host, words).context(json!({"node": host}));
         let Some(err) = refusal else {
             return keeper.end(problem(format!("{host} has reloaded its configuration")));
@@ -136,6 +137,7 @@ impl Reloader {
     /// Ends the alerts about an earlier configuration: a node that has started has accepted its settings. Call it at intervals.
     pub(super) fn end_former_alerts(&self) {
         self.node
+            .internals()
             .keeper()
             .end_where(Kind::ReloadRefused, |alert| !alert.is_of_this_epoch);
         self.checks.end_former_alerts();
@@ -181,10 +183,10 @@ impl Reloader {
         let certificate = periods.min_by_key(|period| *period.end());
         let tokens = self.live_settings.access.tokens_in_use(Timestamp::now()).into_iter();
         let tokens = tokens.map(|token| (token.principal, token.issued_at..=token.expires_at));
-        self.node.check_expiries(certificate, tokens);
+        self.node.internals().check_expiries(certificate, tokens);
         // A token may have raised its alert before its holder opened the dashboard.
         let personal = self.live_settings.access.personal_tokens();
-        self.node.keeper().end_where(Kind::TokenExpiring, |alert| {
+        self.node.internals().keeper().end_where(Kind::TokenExpiring, |alert| {
             let expires_at = alert.text("expires_at").and_then(|at| at.parse::<Timestamp>().ok());
             personal
                 .iter()
@@ -194,7 +196,11 @@ impl Reloader {
 
     /// Raises or ends the warning about forwarded requests. It outlasts a time without any, since the proxy may still be there.
     pub(super) fn check_forwarded(&self) {
-        let (access, keeper, host) = (&self.live_settings.access, self.node.keeper(), self.node.id());
+        let (access, keeper, host) = (
+            &self.live_settings.access,
+            self.node.internals().keeper(),
+            self.node.id(),
+        );
         let problem = |words: String| Problem::new(Kind::OpenToProxy, host, words).context(json!({"node": host}));
         let has_served = access.take_forwarded();
         if !access.is_open() || !self.current.integration.alerting.forwarded_requests {

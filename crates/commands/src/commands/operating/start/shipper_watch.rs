@@ -43,7 +43,7 @@ pub(super) async fn watch(node: &Node) -> Infallible {
     if !is_in_unit() {
         return std::future::pending().await;
     }
-    let (keeper, host) = (node.keeper(), node.id());
+    let (keeper, host) = (node.internals().keeper(), node.id());
     let problem = |words: String| Problem::new(KIND, host, words).context(json!({"unit": SHIPPER_UNIT}));
     let (mut good_looks, mut bad_looks) = (0_u32, 0_u32);
     loop {

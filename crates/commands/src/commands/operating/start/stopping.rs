@@ -39,7 +39,7 @@ impl Stopping {
         mut listeners: Option<ListenersThread>,
         mode: Stop,
     ) -> Result<(), Failure> {
-        let drains = mode == Stop::Drain || node.mesh().is_some_and(|mesh| mesh.leaves_for_good());
+        let drains = mode == Stop::Drain || node.internals().mesh().is_some_and(|mesh| mesh.leaves_for_good());
         if !drains {
             endpoints.stop().await;
         }

@@ -89,13 +89,15 @@ pub(super) async fn announce(node: &Node, url: Option<TeamUrl>, failure: Option<
         tracing::error!(%address, %err, remedy, "cannot listen for `team_url`");
         let problem =
             |words| Problem::new(Kind::ReloadRefused, format!("{own}:team_url"), words).context(json!({"node": own}));
-        node.keeper().hold(problem(format!(
+        node.internals().keeper().hold(problem(format!(
             "{own} cannot listen at {address} for `team_url`: {err}. To do: write {remedy}, and restart the node"
         )));
         while err.kind() != ErrorKind::AddrNotAvailable || TcpListener::bind((address.ip(), 0)).is_err() {
             tokio::time::sleep(LOOK_AFTER).await;
         }
-        node.keeper().end(problem(format!("{own} listens at {address}")));
+        node.internals()
+            .keeper()
+            .end(problem(format!("{own} listens at {address}")));
     }
     node.alerts().team().announce(url.to_string()).await
 }

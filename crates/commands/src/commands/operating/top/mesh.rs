@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bellwether_client::{InstanceSnapshot, Member, OtherZone, Snapshot};
 use bellwether_message::views::HostList;
-use bellwether_message::views::report::NodeReport;
 use bellwether_message::views::roster::{LifeState, ListedLife, Liveness};
 use bellwether_message::{Instance, NodeId, Severity};
 use bellwether_problems::{Facts, Judged, Judgement, Kind, judge};
@@ -37,8 +36,8 @@ pub(super) struct NodeSnapshots {
 
 impl Mesh {
     /// Stores a snapshot. One that is older than the latest of its node is ignored.
-    pub(super) fn update(&mut self, report: NodeReport, now: Instant) {
-        let snapshot = report.snapshot.clone();
+    pub(super) fn update(&mut self, report: Snapshot, now: Instant) {
+        let snapshot = report.clone();
         let previous = match self.nodes.remove(&snapshot.node) {
             Some(known) if is_newer(&known.latest, &snapshot) => {
                 (known.latest.epoch == snapshot.epoch).then_some(known.latest)
@@ -214,7 +213,7 @@ pub(super) mod tests {
         epoch: u64,
         uptime_ms: u64,
         published: u64,
-    ) -> NodeReport {
+    ) -> Snapshot {
         let members: Vec<Value> = ["a", "b"]
             .map(|member| {
                 let state = if member == node { "self" } else { "alive" };
@@ -269,7 +268,7 @@ pub(super) mod tests {
 
     /// Judges with the members that `a` knows.
     pub(in crate::commands::operating::top) fn judged(mut mesh: Mesh, now: Instant) -> Mesh {
-        mesh.facts.roster.members = serde_json::from_value(json!(snapshot("a", 1, 1, 0).snapshot.members)).unwrap();
+        mesh.facts.roster.members = serde_json::from_value(json!(snapshot("a", 1, 1, 0).members)).unwrap();
         mesh.judge(now);
         mesh
     }

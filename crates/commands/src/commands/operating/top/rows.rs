@@ -197,8 +197,8 @@ mod tests {
         let row = |problems: &[&str], after: Duration| {
             let mut report = snapshot("a", 1, 1_000, 0);
             let problem = |words: &&str| Problem::new(Kind::ResourceWarning, words, *words);
-            report.own_problems = Some(own::reported(problems.iter().map(problem).collect()));
-            report.snapshot.instances.clear();
+            report.own_problems = own::reported(problems.iter().map(problem).collect());
+            report.instances.clear();
             let mut mesh = Mesh::default();
             mesh.update(report, now);
             let row = View::Members
@@ -256,10 +256,9 @@ mod tests {
             let mut mesh = Mesh::default();
             for (node, problem) in [("a", None), ("b", problem)] {
                 let mut report = snapshot(node, 1, 1_000, 0);
-                let snapshot = &mut report.snapshot;
-                let of = &mut snapshot.instances[1];
+                let of = &mut report.instances[1];
                 (of.stored_bytes, of.storage_problem) = (Some(1_024), problem.map(str::to_owned));
-                of.stored_since = Some(Timestamp::from_millis(snapshot.at.as_millis() - 7_200_000));
+                of.stored_since = Some(Timestamp::from_millis(report.at.as_millis() - 7_200_000));
                 mesh.update(report, now);
             }
             let rows = View::Instances.rows(&mesh, false, now);

@@ -120,7 +120,7 @@ impl OriginLink {
                 continue;
             }
             let opened = mesh.unless_away(&self.node, mesh.open_work_stream(&self.node, self.lane));
-            if let Some(Ok(stream)) = opened.await {
+            if let Some(Some(stream)) = opened.await {
                 self.outgoing.lock().is_up = true;
                 // Workers would otherwise keep their capacity for jobs that were requested from a dead node.
                 mesh.unless_away(&self.node, pin!(self.serve(&groups, &mesh, stream)))

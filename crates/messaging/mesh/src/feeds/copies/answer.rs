@@ -96,8 +96,7 @@ async fn send_holdings(
     }
     control_stream::write(send, &Vec::<Holding>::new()).await?;
     let down: Vec<String> = down_members(shared).iter().map(NodeId::to_string).collect();
-    // A node of the first version with copies has stopped reading.
-    let _ = control_stream::write(send, &down).await;
+    control_stream::write(send, &down).await?;
     finish(send).await;
     Ok(())
 }

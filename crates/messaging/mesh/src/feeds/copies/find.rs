@@ -71,7 +71,8 @@ pub(super) async fn ask_all(shared: &Arc<Shared>, instance: Instance, writer: Op
         ..Answers::default()
     };
     let linked = shared.links.sessions().into_iter();
-    let (able, unable): (Vec<_>, Vec<_>) = linked.partition(|session| session.features.has(Feature::Copies));
+    // An ephemeral node keeps no copies.
+    let (unable, able): (Vec<_>, Vec<_>) = linked.partition(|session| session.features.has(Feature::Ephemeral));
     answers
         .answered
         .extend(unable.iter().map(|session| session.peer.node.clone()));
@@ -144,11 +145,7 @@ async fn ask(
         }
         holdings.extend(part);
     }
-    let down: Vec<String> = match control_stream::read(&mut recv, MAX_FRAME).await {
-        // The answer of the first version with copies ends here.
-        Err(ControlError::Read(ReadExactError::FinishedEarly(0))) => Vec::new(),
-        down => down?,
-    };
+    let down: Vec<String> = control_stream::read(&mut recv, MAX_FRAME).await?;
     let down = down.iter().filter_map(|node| NodeId::new(node).ok());
     Ok((holdings, down.collect()))
 }
@@ -160,8 +157,7 @@ pub(super) async fn request(
     lane: Lane,
     request: CopyRequest,
 ) -> Result<(SendStream, RecvStream), LinkError> {
-    let linked = shared.links.to_node(node).filter(|_| !shared.is_away(node));
-    let session = linked.filter(|session| super::knows_copies(session.features));
+    let session = shared.links.to_node(node).filter(|_| !shared.is_away(node));
     let connection = session.ok_or(LinkError::NoAnswer)?.lane(shared, lane).await?;
     let (mut send, recv) = connection.open_bi().await?;
     control_stream::write(&mut send, &(COPY_REQUEST, request)).await?;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::find::{Found, ask_all};
 use super::follow::follow;
 use super::kept::Kept;
-use super::{Copies, can_copy, candidates, holders_of, holders_of_own, knows_copies};
+use super::{Copies, candidates, holders_of, holders_of_own};
 use crate::blocking::blocking;
 use crate::shared::Shared;
 
@@ -38,7 +38,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut manager = Manager {
         shared: &shared,
         copies,
-        warned: BTreeSet::new(),
         gone: GoneNodes::default(),
         expired: BTreeSet::new(),
         ends: Vec::new(),
@@ -49,7 +48,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let settled = async { while let Ok(Ok(())) = timeout(SETTLE, members.changed()).await {} };
         let _ = timeout(SETTLE_WITHIN, settled).await;
         manager.gone.update(&shared.members.borrow());
-        manager.warn_of_old_nodes();
         let mut is_waiting = false;
         for instance in copies.settings.logs.iter().map(|(instance, _)| *instance) {
             is_waiting |= manager.choose(instance).await;
@@ -71,8 +69,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
 struct Manager<'a> {
     shared: &'a Arc<Shared>,
     copies: &'a Copies,
-    /// Nodes that cannot keep copies, and were logged already.
-    warned: BTreeSet<NodeId>,
     gone: GoneNodes,
     /// Nodes that are gone, and whose feeds this node has deleted for lack of space. It does not copy them again.
     expired: BTreeSet<(Instance, NodeId)>,
@@ -83,18 +79,6 @@ struct Manager<'a> {
 }
 
 impl Manager<'_> {
-    /// Logs each node that cannot keep copies, once.
-    fn warn_of_old_nodes(&mut self) {
-        for session in self.shared.links.sessions() {
-            let node = &session.peer.node;
-            if knows_copies(session.features) {
-                self.warned.remove(node);
-            } else if self.warned.insert(node.clone()) {
-                tracing::warn!(%node, "this node keeps no copies of messages, and has none of its own: its version is too old");
-            }
-        }
-    }
-
     /// Begins and ends copies of an instance. Returns whether one waits to be taken over by other nodes.
     async fn choose(&mut self, instance: Instance) -> bool {
         let (shared, own) = (self.shared, &self.shared.own.node);
@@ -108,14 +92,13 @@ impl Manager<'_> {
         let kept = self.copies.all_kept(instance);
         let kept = kept.iter().map(|kept| kept.origin().clone());
         let running = shared.members_where(|member| member.state != MemberState::Down);
-        let running = running.into_iter().filter(|node| can_copy(shared, node));
-        let writers: BTreeSet<NodeId> = running.chain(copied).chain(kept).collect();
+        let writers: BTreeSet<NodeId> = running.into_iter().chain(copied).chain(kept).collect();
         let mut is_waiting = false;
         for writer in writers.into_iter().filter(|writer| writer != own) {
             let chosen = holders_of(shared, &writer, &candidates, count);
             let of_writer = found.iter().filter(|found| found.holding.node == writer.as_str());
             let held: Vec<_> = of_writer.map(|Found { holder, holding }| (holder, holding)).collect();
-            let may_grow = present.contains(&writer) && can_copy(shared, &writer);
+            let may_grow = present.contains(&writer);
             match Duty::of(own, &chosen, &held, may_grow) {
                 Duty::Delete => {
                     self.delete(instance, &writer).await;

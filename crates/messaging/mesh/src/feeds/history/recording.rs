@@ -33,7 +33,7 @@ const BEHIND_AFTER: Duration = Duration::from_secs(1);
 /// Interval at which an idle writer checks that its holder is still there.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
-/// Pauses in the filling of holes: after a failure, and after a refusal, which a holder of 0.5.0 will repeat.
+/// Pauses in the filling of holes: after a failure, and after a refusal, which the holder is likely to repeat.
 const FILL_AFTER_FAILURE: Duration = Duration::from_secs(3);
 const FILL_AFTER_REFUSAL: Duration = Duration::from_secs(15);
 

@@ -35,8 +35,8 @@ pub(super) fn additions(instance: Instance) -> Subject<Raw, u64> {
     Subject::new("history-addition", lane_of(instance)).within(HANGS_AFTER)
 }
 
-/// An [`Addition`] that lies in a hole of a copy, answered like [`additions`]. Nodes of 0.5.0 refuse this subject. As an ordinary
-/// addition, they would discard the messages and answer with success.
+/// An [`Addition`] that lies in a hole of a copy, answered like [`additions`]. As an ordinary addition, its
+/// messages would be discarded as old.
 pub(super) fn fillings(instance: Instance) -> Subject<Raw, u64> {
     Subject::new("history-filling", lane_of(instance)).within(HANGS_AFTER)
 }

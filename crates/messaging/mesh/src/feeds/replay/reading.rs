@@ -122,7 +122,7 @@ impl Reading {
         match err {
             // It may be back.
             ReplayError::NotLinked => self.read_from_source().await,
-            // It has no earlier epochs, like every node of the first released version, or has lost them.
+            // It has no earlier epochs, or has lost them.
             ReplayError::Refused => {
                 self.skip_to_present_epoch();
                 self.read_from_source().await

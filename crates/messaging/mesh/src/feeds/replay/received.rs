@@ -193,10 +193,6 @@ impl PeerAnswer {
         let instance = Instance::from_index(request.instance).ok_or(ReceiveError::Header)?;
         let (turn, (connection, mut send, mut recv)) =
             open(shared, holder, source, Lane::of(instance), is_for_user).await?;
-        let is_first_release = shared
-            .links
-            .to_node(&source.node)
-            .is_some_and(|link| !link.features.has(Feature::SkipsUnknown));
         // Not before the link is there, which tells the features.
         let has_history = holder.is_none()
             && shared
@@ -221,11 +217,6 @@ impl PeerAnswer {
                         replay: request.clone(),
                     };
                     control_stream::write(&mut send, &(COPY_REQUEST, request)).await?;
-                }
-                None if is_first_release => {
-                    let mut request = request.clone();
-                    request.query.0 = None;
-                    control_stream::write(&mut send, &request).await?;
                 }
                 None => control_stream::write(&mut send, request).await?,
             }

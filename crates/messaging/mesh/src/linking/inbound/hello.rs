@@ -44,7 +44,7 @@ pub(super) async fn read_hello(
         count_refused("bad_hello");
         Close::BadHello
     })?;
-    if hello.wire_version != WIRE_VERSION {
+    if hello.wire_version != WIRE_VERSION || shared.refuses_release_of(connection) {
         return Err(Close::UnsupportedVersion);
     }
     if hello.cluster != shared.cluster {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bellwether_protocol::feed_reader::ReceiveError;
-use bellwether_protocol::frame::{STREAM_DATA, STREAM_GOSSIP, STREAM_GOSSIP_CHANGES};
+use bellwether_protocol::frame::{STREAM_DATA, STREAM_GOSSIP};
 use bellwether_protocol::gossip_changes::LastMessage;
 use bellwether_protocol::lane::Lane;
 use quinn::RecvStream;
@@ -26,23 +26,16 @@ pub(super) async fn receive(
     stream.read_exact(&mut kind).await?;
     match kind {
         [STREAM_DATA] => reader::receive(shared, upstream, link, lane, stream).await,
-        [STREAM_GOSSIP] if lane == Lane::Urgent => receive_gossip(shared, from, stream, None).await,
-        [STREAM_GOSSIP_CHANGES] if lane == Lane::Urgent => {
-            receive_gossip(shared, from, stream, Some(LastMessage::default())).await
-        }
-        [STREAM_GOSSIP | STREAM_GOSSIP_CHANGES] => Err(ReceiveError::Header.into()),
+        [STREAM_GOSSIP] if lane == Lane::Urgent => receive_gossip(shared, from, stream).await,
+        [STREAM_GOSSIP] => Err(ReceiveError::Header.into()),
         // A stream of a later version. Dropping it shows its sender that it is not read.
         _ => Ok(()),
     }
 }
 
-/// Receives gossip. With `last`, messages arrive without the parts that they repeat from the previous message.
-async fn receive_gossip(
-    shared: &Shared,
-    from: SocketAddr,
-    mut stream: RecvStream,
-    mut last: Option<LastMessage>,
-) -> Result<(), StreamError> {
+/// Receives gossip. Messages arrive without the parts that they repeat from the previous message.
+async fn receive_gossip(shared: &Shared, from: SocketAddr, mut stream: RecvStream) -> Result<(), StreamError> {
+    let mut last = LastMessage::default();
     loop {
         let mut len = [0; 4];
         stream.read_exact(&mut len).await?;
@@ -52,10 +45,8 @@ async fn receive_gossip(
         }
         let mut bytes = vec![0; len];
         stream.read_exact(&mut bytes).await?;
-        if let Some(last) = &mut last {
-            let message = last.decode(&bytes, membership::MAX_MESSAGE);
-            bytes = message.ok_or(ReceiveError::Header)?.to_vec();
-        }
+        let message = last.decode(&bytes, membership::MAX_MESSAGE);
+        let bytes = message.ok_or(ReceiveError::Header)?.to_vec();
         let received: Received = (from, GossipMessage::parse(bytes).ok_or(ReceiveError::Header)?);
         shared.gossip.lock().received += 1;
         // When the inbox is full, the message is dropped like a datagram. Gossip repeats it.

@@ -6,8 +6,7 @@ use std::sync::atomic::Ordering;
 use bellwether_broker::MAX_PATTERNS;
 use bellwether_message::Instance;
 use bellwether_protocol::control::{Ack, FromAcceptor, FromDialer, InterestFrame};
-use bellwether_protocol::feature::Feature;
-use bellwether_protocol::frame::{STREAM_GOSSIP, STREAM_GOSSIP_CHANGES};
+use bellwether_protocol::frame::STREAM_GOSSIP;
 use bellwether_protocol::gossip_changes::LastMessage;
 use bellwether_protocol::interest::{InterestCollector, InterestError, PeerInterestChange};
 use bellwether_protocol::lane::Lane;
@@ -21,8 +20,6 @@ use crate::linking::close::Close;
 use crate::linking::control_stream;
 use crate::linking::dial::LinkError;
 use crate::linking::links::Command;
-use crate::members::membership::without_stand_ins;
-use crate::network::endpoint::KEEP_ALIVE;
 use crate::shared::Shared;
 
 /// Maximum number of pings in flight on one link. A further one counts as unanswered.
@@ -73,14 +70,8 @@ impl<'a> ControlLoop<'a> {
             .spawn(async move { session.open_needed_lanes(&shared).await });
         let mut dials = self.session.dials.subscribe();
         dials.mark_changed();
-        let mut keep_alive = self
-            .session
-            .needs_keep_alive
-            .then(|| self.shared.wakeups.interval(KEEP_ALIVE));
         loop {
             tokio::select! {
-                // The list of keys is a frame that every release takes any number of times.
-                Some(_) = async { Some(keep_alive.as_mut()?.tick().await) } => self.on_keyring(&mut send).await?,
                 ended = &mut pump => return ended.map_err(LinkError::Control),
                 Some(frame) = inbox.recv() => self.on_frame(frame)?,
                 Ok(()) = keyring.changed() => self.on_keyring(&mut send).await?,
@@ -112,7 +103,7 @@ impl<'a> ControlLoop<'a> {
     async fn on_dials(&mut self, send: &mut SendStream) -> Result<(), LinkError> {
         let lacks_lane = self.session.lacks_lane();
         let has_changed = std::mem::replace(&mut self.lacks_lane, lacks_lane) != lacks_lane;
-        if has_changed && self.session.features.has(Feature::SkipsUnknown) {
+        if has_changed {
             control_stream::write(send, &FromDialer::LacksLane(lacks_lane)).await?;
         }
         Ok(())
@@ -196,13 +187,6 @@ impl<'a> ControlLoop<'a> {
             if self.session.is_interest_known() {
                 feed.replace_patterns(Vec::new(), head);
             }
-            // Every version with features knows the mark for it.
-            if self.session.features.has(Feature::SkipsUnknown) {
-                feed.report_damage();
-            }
-            if self.session.features.has(Feature::QueueSeats) {
-                feed.report_dropped();
-            }
             if self.session.leaving.load(Ordering::Acquire) {
                 feed.end();
             }
@@ -251,22 +235,11 @@ async fn send_gossip(shared: Arc<Shared>, session: Arc<Session>) -> Result<(), L
     link.gossip_ready.notified().await;
     let mut stream = session.connection.open_uni().await?;
     stream.set_priority(100).ok();
-    let reads_changes = session.features.has(Feature::GossipChanges);
-    let mut last = reads_changes.then(LastMessage::default);
-    let mut batch = match reads_changes {
-        true => vec![STREAM_GOSSIP_CHANGES],
-        false => vec![STREAM_GOSSIP],
-    };
+    let mut last = LastMessage::default();
+    let mut batch = vec![STREAM_GOSSIP];
     loop {
         while let Some(message) = link.next_gossip() {
-            let message = match session.features.has(Feature::Tunnels) {
-                true => message,
-                false => without_stand_ins(message),
-            };
-            let message = match &mut last {
-                Some(last) => last.encode(message),
-                None => message,
-            };
+            let message = last.encode(message);
             let Ok(len) = u32::try_from(message.len()) else {
                 continue;
             };

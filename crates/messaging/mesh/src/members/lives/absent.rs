@@ -53,7 +53,7 @@ impl Mesh {
         let lacks_zone =
             !self.is_limited_to_zone && self.shared.known_members.lock().missing().any(|of| of.zone.is_some());
         if lacks_zone {
-            // Only two members of a zone are remembered, and it has no roll while the registrar is of an earlier release.
+            // Only two members of a zone are remembered, and its roll may not be written yet.
             let far = self.shared.sources.all().into_iter().filter(|far| far.is_relayed);
             unreached.extend(far.map(|far| (far.source.node.clone(), far.source.epoch)));
         }

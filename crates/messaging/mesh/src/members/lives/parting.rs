@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bellwether_broker::PublishedUntil;
 use bellwether_message::{Instance, NodeId, ZoneName};
-use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::life::{Life, MemberLife, Notice, Parting};
 use bellwether_protocol::member::MemberState;
@@ -115,7 +114,7 @@ impl Mesh {
     ) -> BoxFuture<'static, ()> {
         let records = self.shared.write_entries(entries, self.shared.broker.timestamp());
         self.publish_notices();
-        self.give(&records, self.with_notices().into_iter().filter(to))
+        self.give(&records, self.linked_and_alive().into_iter().filter(to))
     }
 
     /// Sends records to nodes. The result waits until those that answer have them.
@@ -126,14 +125,14 @@ impl Mesh {
         Box::pin(async move { drop(answers.await) })
     }
 
-    /// The other members that are alive, and whose release has notices.
-    fn with_notices(&self) -> Vec<NodeId> {
+    /// The other members that are alive, and can be asked.
+    fn linked_and_alive(&self) -> Vec<NodeId> {
         let alive = self
             .members()
             .into_iter()
             .filter(|member| member.state == MemberState::Alive);
-        let has_notices = |node: &NodeId| self.features(node).is_some_and(|of| of.has(Feature::Notices));
-        alive.map(|member| member.node).filter(has_notices).collect()
+        let is_linked = |node: &NodeId| self.features(node).is_some();
+        alive.map(|member| member.node).filter(is_linked).collect()
     }
 
     /// Tells the members that this node stops or retires. The result waits until those of its zone know it, so that of two
@@ -210,7 +209,7 @@ impl Mesh {
     /// Tells all members that the whole mesh stops, and then asks each of the others to stop. Returns those that go on
     /// running: their release or their program does not do that, or they do not answer.
     pub async fn stop_others(&self, back_within: Option<Duration>) -> Vec<NodeId> {
-        let (own, able) = (&self.shared.own.node, self.with_notices());
+        let (own, able) = (&self.shared.own.node, self.linked_and_alive());
         let mut running = self.lives();
         running.retain(|member| member.life.runs());
         let stopping = running.iter().filter(|member| {

@@ -14,7 +14,7 @@ use bellwether_protocol::member::MemberState;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::linking::questions::{NoAnswer, Subject};
+use crate::linking::questions::Subject;
 use crate::mesh::Mesh;
 use crate::shared::Shared;
 
@@ -76,10 +76,7 @@ impl Mesh {
             let (taken, missing) = self.ask_all(&RESTARTS, untold, &restarts).all().await;
             let count = linked.len();
             told = linked;
-            // Earlier releases refuse the question.
-            told.retain(|node, _| {
-                taken.get(node) != Some(&false) && missing.get(node).is_none_or(|why| *why == NoAnswer::Refused)
-            });
+            told.retain(|node, _| taken.get(node) != Some(&false) && !missing.contains_key(node));
             match told.len() == count {
                 // Cannot fail, because `self` owns the sender.
                 true => drop(changes.changed().await),

@@ -1,4 +1,4 @@
-//! Keeps the [rolls](Rolls) of the zones among the notices, and forgets zones. Earlier releases pass on what they do not read.
+//! Keeps the [rolls](Rolls) of the zones among the notices, and forgets zones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,7 +95,7 @@ impl Mesh {
     }
 
     /// The members that this node has not found running, each in its last epoch: the hosts on the rolls, and the `remembered`
-    /// ones. A node remembers members that no roll has if they, or all that have seen them, are of earlier releases.
+    /// ones. A node remembers members that no roll has if they were lost before the mesh had a roll, as in the data of 0.8.0.
     pub(super) fn unfound_hosts(&self, remembered: impl Fn(&KnownMember) -> bool) -> BTreeMap<NodeId, KnownMember> {
         let shared = &self.shared;
         let mut hosts = Vec::from_iter(
@@ -133,9 +133,7 @@ impl Mesh {
     pub(super) fn write_rolls(&self, mut running: Vec<RunningHost>) {
         let far = |member: Member| {
             let other = self.shared.in_other_zone(&member.node)?;
-            let is_lasting = other
-                .features
-                .map(|of| of.has(Feature::Notices) && !of.has(Feature::Ephemeral))?;
+            let is_lasting = other.features.map(|of| !of.has(Feature::Ephemeral))?;
             let host = KnownMember {
                 node: member.node,
                 epoch: member.epoch,

@@ -38,12 +38,6 @@ impl Lives {
         servers_first(ranked, |node| state.undialable.contains_key(node), count)
     }
 
-    /// Whether none of these members is of a release that ranks all nodes alike.
-    pub(crate) fn all_put_servers_first<'a>(&self, mut members: impl Iterator<Item = &'a NodeId>) -> bool {
-        let registrar = self.registrar.lock();
-        members.all(|node| registrar.traits(node).is_none_or(|traits| traits.puts_servers_first))
-    }
-
     /// The carriers of a node, if these cannot dial it.
     pub(crate) fn carriers_of(&self, node: &NodeId) -> Option<BTreeSet<NodeId>> {
         Some(self.register.read().undialable.get(node)?.carriers.clone())

@@ -1,27 +1,13 @@
-//! The versions that members run, or have run last.
+//! The versions that members have run last, for their notices.
 
 use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::known_members::KnownMember;
-use bellwether_protocol::member::MemberState;
 
 use crate::mesh::Mesh;
 
 impl Mesh {
-    /// Whether another member, in any zone, may run a release before this major and minor version. An
-    /// [absent member](Self::absent_members) counts with the version of its last epoch, and an unknown version as earlier.
-    pub fn may_have_member_before(&self, release: (u32, u32)) -> bool {
-        let is_earlier = |version: &str| major_and_minor(version).is_none_or(|numbers| numbers < release);
-        let mut listed = self.members().into_iter();
-        let mut absent = self.absentees([]).into_iter().filter(|absent| absent.fate.is_member());
-        listed.any(|member| member.state != MemberState::Own && is_earlier(&member.version))
-            || absent.any(|absent| {
-                let version = self.version_of(&absent.source.node, absent.source.epoch);
-                version.is_none_or(|version| is_earlier(&version))
-            })
-    }
-
     /// The version of an epoch, from the list of members, its notice, the roll of its zone, or the remembered members.
-    pub(super) fn version_of(&self, node: &NodeId, epoch: Epoch) -> Option<String> {
+    pub fn version_of(&self, node: &NodeId, epoch: Epoch) -> Option<String> {
         let shared = &self.shared;
         let of_known = |known: &KnownMember| {
             known
@@ -56,9 +42,4 @@ impl Mesh {
             })
             .or_else(|| shared.known_members.lock().members().iter().find_map(of_known))
     }
-}
-
-fn major_and_minor(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::Range;
 
 use bellwether_message::Epoch;
-use bellwether_protocol::carrying::is_stand_in;
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable};
 
 /// Length of the magic number, the version and the kind of a message.
@@ -145,13 +144,6 @@ impl Entry<'_> {
     }
 }
 
-/// A message for a node of an earlier release, which would send UDP to stand-ins.
-pub(crate) fn without_stand_ins(bytes: Vec<u8>) -> Vec<u8> {
-    let without =
-        |message: GossipMessage| message.bytes_with(&message.entries_where(|entry| !is_stand_in(entry.address)));
-    GossipMessage::parse(bytes.clone()).and_then(without).unwrap_or(bytes)
-}
-
 fn read_entry<'a>(rest: &mut &'a [u8]) -> Option<(&'a str, Epoch, SocketAddr, Option<u64>)> {
     let len = u16::from_le_bytes(take(rest)?);
     let (node, after) = rest.split_at_checked(len.into())?;
@@ -202,13 +194,6 @@ pub(super) mod tests {
         }
         bytes.extend(text(cluster));
         bytes
-    }
-
-    #[test]
-    fn earlier_releases_are_not_told_of_stand_ins() {
-        let entries = [("a", "[100::1]:7400"), ("b", "[2001:db8::1]:7400")]
-            .map(|(node, address)| (node.to_owned(), 1, address.parse().unwrap()));
-        assert_eq!(without_stand_ins(syn("c", &entries)), syn("c", &entries[1..]));
     }
 
     #[test]

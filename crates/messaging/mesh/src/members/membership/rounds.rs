@@ -47,10 +47,7 @@ const MAX_ROUNDS_PER_FAR: usize = 10;
 const MEASURE_EVERY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(1));
 
 /// Returns the address of each link that is up, with the shortest round trip that it has seen.
-pub(super) type RoundTrips = Arc<dyn Fn() -> Vec<(SocketAddr, Duration)> + Send + Sync>;
-
-/// Returns whether all linked nodes know of [rests](super::rest). The others would take longer to find a dead node.
-pub(super) type MayRest = Arc<dyn Fn() -> bool + Send + Sync>;
+pub(crate) type RoundTrips = Arc<dyn Fn() -> Vec<(SocketAddr, Duration)> + Send + Sync>;
 
 /// Chooses the nodes that are contacted in each round.
 pub(super) struct Rounds {
@@ -65,10 +62,7 @@ pub(super) struct Rounds {
     epochs: usize,
     changed_at: Instant,
     round_trips: RoundTrips,
-    may_rest: MayRest,
     measured_at: Instant,
-    /// The last result of `may_rest`.
-    all_can_rest: bool,
     /// The links that are up, in this node's order of preference, and whether each leads to a distant node.
     links: Vec<(SocketAddr, bool)>,
     /// Gives each node another order.
@@ -84,7 +78,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub(super) fn new(interval: Duration, round_trips: RoundTrips, may_rest: MayRest) -> Self {
+    pub(super) fn new(interval: Duration, round_trips: RoundTrips) -> Self {
         let now = Instant::now();
         Self {
             interval,
@@ -94,9 +88,7 @@ impl Rounds {
             epochs: 0,
             changed_at: now,
             round_trips,
-            may_rest,
             measured_at: now,
-            all_can_rest: false,
             links: Vec::new(),
             salt: rand::random(),
             turn: 0,
@@ -162,9 +154,9 @@ impl Rounds {
         Some(partner.copied().unwrap_or(chosen))
     }
 
-    /// Whether, at the last measurement, the link to an address was up and short, and all nodes could rest.
+    /// Whether, at the last measurement, the link to an address was up and short.
     pub(super) fn may_rest_with(&self, address: SocketAddr) -> bool {
-        self.all_can_rest && self.links.contains(&(address, false))
+        self.links.contains(&(address, false))
     }
 
     /// Whether many links are missing because the mesh is starting.
@@ -182,7 +174,7 @@ impl Rounds {
             (self.salt, address).hash(&mut hasher);
             hasher.finish()
         });
-        (self.measured_at, self.all_can_rest) = (now, (self.may_rest)());
+        self.measured_at = now;
         self.lacking_links = match live >= LARGE && live > self.links.len() + 1 + PARTNERS {
             true => self.lacking_links.saturating_add(1),
             false => 0,
@@ -217,16 +209,14 @@ mod tests {
     }
 
     fn rounds_with(links: RoundTrips) -> Rounds {
-        Rounds::new(INTERVAL, links, Arc::new(|| true))
+        Rounds::new(INTERVAL, links)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_distant_node_or_an_earlier_release_prevents_a_rest() {
-        for (round_trip, all_can_rest, expected) in
-            [(FAR / 10, true, true), (FAR, true, false), (FAR / 10, false, false)]
-        {
+    async fn a_distant_node_prevents_a_rest() {
+        for (round_trip, expected) in [(FAR / 10, true), (FAR, false)] {
             let links = move || vec![(address(1), round_trip)];
-            let mut rounds = Rounds::new(INTERVAL, Arc::new(links), Arc::new(move || all_can_rest));
+            let mut rounds = rounds_with(Arc::new(links));
             advance(MEASURE_EVERY.0).await;
             rounds.contact(address(1), (2, 2), |_| true);
             assert_eq!(rounds.may_rest_with(address(1)), expected);

@@ -9,7 +9,7 @@ use bellwether_protocol::lane::Lane;
 use crate::linking::questions::Subject;
 use crate::mesh::Mesh;
 
-/// Asks for the zones that a node knows and has never reached. Nodes of 0.4.0 refuse it.
+/// Asks for the zones that a node knows and has never reached.
 const NEVER_REACHED: Subject<(), Vec<ZoneName>> =
     Subject::new("zones.never_reached", Lane::Urgent).within(Duration::from_millis(800));
 

@@ -150,7 +150,6 @@ pub(super) async fn dial(
         let welcomed = exchange_hello(shared, &connection, lane, number).await;
         let (send, recv, welcome) = welcomed.map_err(|err| refusal(shared, &connection).unwrap_or(err))?;
         let dialed = Dialed {
-            is_in_crowd: false,
             connection,
             send,
             recv,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bellwether_broker::Scope;
 use bellwether_message::{Epoch, NodeId, Source, ZoneName};
+use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::upstream::LinkRefused;
@@ -62,6 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>) {
             () = next_result(&mut telling) => {}
             _ = ticks.tick() => {
                 zones.directory.lock().expire(shared.started.elapsed());
+                view.report_too_old();
                 for (remote, stale, newer) in view.stale.iter().filter(|_| telling.is_empty()).cloned().collect::<Vec<_>>() {
                     telling.spawn(tell_newer_epoch(shared.clone(), remote, stale, newer));
                 }
@@ -118,6 +120,15 @@ impl View<'_> {
         if !shared.has_joined() && self.has_found_other_zones(now) {
             shared.mark_joined();
         }
+    }
+
+    /// This node has no handshake with most nodes of other zones, so only their listed features show their release.
+    fn report_too_old(&self) {
+        let others = self.zones.others.lock();
+        let too_old = others.iter().filter(|(_, other)| other.is_too_old);
+        let too_old = Vec::from_iter(too_old.map(|(node, _)| node.clone()));
+        drop(others);
+        too_old.iter().for_each(|node| self.shared.on_too_old(node));
     }
 
     fn has_found_own_zone(&mut self, now: Duration) -> bool {
@@ -228,9 +239,12 @@ impl View<'_> {
                     }
                 }
                 let known = before.get(&member.node).map(|known| known.replay_turns.clone());
+                let features = listed.features.filter(|_| is_living);
+                let is_too_old = features.is_some_and(Features::is_too_old);
                 let other = RemoteNode {
                     epoch: member.epoch,
-                    features: listed.features.filter(|_| is_living),
+                    features: features.filter(|_| !is_too_old),
+                    is_too_old,
                     keys: listed.keys.filter(|_| is_living),
                     replay_turns: known.unwrap_or_default(),
                     remote: remote.clone(),

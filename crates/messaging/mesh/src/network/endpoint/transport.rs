@@ -11,7 +11,7 @@ use super::congestion::Windows;
 /// Silence after which a connection counts as lost.
 const IDLE: Duration = Duration::from_secs(6);
 /// Interval of the dialer's keep-alive packets.
-pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// Both times on the urgent lane in a large mesh, where these packets would be half of the cost of an idle node. Gossip shows
 /// that a node has died, so the longer silence only delays the notice of a cut between two running nodes.
 const IN_CROWD: (Duration, Duration) = (Duration::from_secs(16), Duration::from_secs(12));

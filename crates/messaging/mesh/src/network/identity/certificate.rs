@@ -1,7 +1,7 @@
 //! Certificates of nodes: how they are issued, and the meaning of their names.
 
 use bellwether_message::{NodeId, ZoneName};
-use bellwether_protocol::feature::{Feature, Features};
+use bellwether_protocol::feature::Features;
 use quinn::Connection;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -65,8 +65,7 @@ impl Authority {
         // With Ed25519, certificates and signatures have a constant length.
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut names = vec![name_of(node), COMMON_NAME.to_owned(), cluster_name(cluster)];
-        let features = Feature::ALL.into_iter().filter(|feature| features.has(*feature));
-        names.extend(features.map(|feature| format!("{}{FEATURE_SUFFIX}", feature.name())));
+        names.extend(features.names().map(|name| format!("{name}{FEATURE_SUFFIX}")));
         names.extend(zone.map(|zone| format!("{zone}{ZONE_SUFFIX}")));
         names.extend(domain.map(|domain| format!("{domain}{DOMAIN_SUFFIX}")));
         let mut params = CertificateParams::new(names)?;
@@ -89,7 +88,7 @@ fn distinguished_name(common: &str) -> DistinguishedName {
 }
 
 /// Makes a certificate valid from 1970 to 4000. Membership must not depend on clocks that agree: the secret decides who
-/// may join, not dates. Nodes of the first release verify by their own clock.
+/// may join, not dates.
 fn wide_validity(params: &mut CertificateParams) {
     params.not_before = rcgen::date_time_ymd(1970, 1, 1);
     params.not_after = rcgen::date_time_ymd(4000, 1, 1);
@@ -179,7 +178,12 @@ mod tests {
     fn leaf(cluster: &str) -> CertificateDer<'static> {
         let authority = Authority::new(&[7; 32]).unwrap();
         authority
-            .issue(&NodeId::new("a").unwrap(), cluster, (None, None), Features::all())
+            .issue(
+                &NodeId::new("a").unwrap(),
+                cluster,
+                (None, None),
+                Features::announced(|_| true),
+            )
             .unwrap()
             .0
     }
@@ -198,7 +202,7 @@ mod tests {
         let authority = Authority::new(&[7; 32]).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(authority.certificate.clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(super::super::provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
             .unwrap();

@@ -123,7 +123,7 @@ pub struct Absence {
     pub published: Option<Option<PublishedUntil>>,
 }
 
-/// What a running writer says of its earlier epochs. Earlier releases say nothing.
+/// What a running writer says of its earlier epochs.
 #[derive(Debug)]
 pub enum Told {
     /// Its answer, and its earlier epochs as this node knows them.

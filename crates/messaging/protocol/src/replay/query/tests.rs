@@ -127,35 +127,20 @@ fn a_block_is_skipped_only_without_a_match() {
 }
 
 #[test]
-fn release_0_5_gets_no_condition_that_it_reads_differently() {
-    let (text, until, last) = ("a".to_owned(), Some(5), Some(3));
+fn a_query_has_the_bytes_that_0_9_0_reads_and_writes() {
     let query = Query {
-        text: text.clone(),
-        until,
-        last,
+        text: "a".to_owned(),
+        until: Some(5),
+        last: Some(3),
         by_own_time: true,
         ..Query::default()
     };
-    let sent = AppendedQuery(Some(Box::new(query)));
+    let sent = AppendedQuery(Some(Box::new(query.clone())));
     let bytes = control::encode(&sent).unwrap();
-    assert_eq!(control::decode(&bytes[4..]), Some(FirstForm::default()));
-    assert_eq!(control::decode(&bytes[4..]), Some(sent));
+    assert_eq!(bytes, control::encode(&([0_u8; 7], &query, false)).unwrap());
 
-    let bytes = control::encode(&FirstForm {
-        text,
-        until,
-        last,
-        ..FirstForm::default()
-    })
-    .unwrap();
-    let received = control::decode::<AppendedQuery>(&bytes[4..]).unwrap().0.unwrap();
-    assert_eq!(
-        (
-            &*received.text,
-            received.until,
-            received.last,
-            received.is_of_first_form
-        ),
-        ("a", until, None, true)
-    );
+    // A node of 0.9.0 repeats some of the conditions in the preamble.
+    let preamble: Preamble = (vec!["b".into()], vec![], "".into(), "".into(), Some(5), Some(3), true);
+    let bytes = control::encode(&(preamble, &query, false)).unwrap();
+    assert_eq!(control::decode(&bytes[4..]), Some(sent));
 }

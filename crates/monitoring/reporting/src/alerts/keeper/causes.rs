@@ -3,7 +3,7 @@
 use bellwether_catalogue::alert::PAGED_AS;
 use bellwether_mesh::Mesh;
 use bellwether_message::{NodeId, Severity};
-use bellwether_problems::{Kind, Problem};
+use bellwether_problems::{Kind, Problem, WHOLE_MESH};
 use serde_json::Value;
 
 use super::{Keeper, blames_others};
@@ -16,6 +16,9 @@ impl Keeper {
         let side = self.node.standing.side.lock().key.clone();
         if let Some(key) = side.filter(|_| blames_others(problem.kind)) {
             return Cause::Paged(key);
+        }
+        if blames_others(problem.kind) && self.node.mesh().is_some_and(Mesh::is_alone_among_too_old) {
+            return refusal();
         }
         if let Some(mesh) = self.node.mesh().filter(|_| problem.kind == Kind::LinkMissing)
             && let Some(cause) = self.loss_of_carriers(mesh.unlinked().iter().map(|other| &other.node))
@@ -61,7 +64,11 @@ impl Keeper {
                         .as_ref()
                         .map(paged)
                 };
-                failure.or_else(stop).or_else(|| self.planned_absence(node))
+                let refused = || self.node.mesh()?.too_old().contains(node).then(refusal);
+                failure
+                    .or_else(stop)
+                    .or_else(refused)
+                    .or_else(|| self.planned_absence(node))
             }
             // One alert stands for several missing links, and need not name this node.
             Kind::LinkMissing if self.is_unlinked(node) => first(&|_| true).or(Some(Cause::Pending)),
@@ -89,6 +96,11 @@ impl Keeper {
         let mut unlinked = self.node.mesh().into_iter().flat_map(Mesh::with_failing_links);
         unlinked.any(|other| other.node == *node)
     }
+}
+
+/// The alert about the nodes that are too old.
+fn refusal() -> Cause {
+    Cause::Paged(Kind::NodeTooOld.key(WHOLE_MESH))
 }
 
 /// The alert itself, or the alert that pages in its place.

@@ -40,6 +40,7 @@ impl Reporter {
             && node.known_alerts().is_up_to_date()
             && !node.doubts_itself()
             && !mesh.is_ephemeral(node.id())
+            && !mesh.is_alone_among_too_old()
             && !self.missed.is_smaller_side();
         let mut down = if can_tell {
             unreported(node, down_members(mesh, node.id()))
@@ -196,7 +197,7 @@ fn unreported(node: &ReportersPart, mut members: Epochs) -> Epochs {
 }
 
 /// The lasting members that are down and not forgotten. A node that has restarted during a cut may only remember them. What
-/// an ephemeral node remembers may be long out of date.
+/// an ephemeral node remembers may be long out of date. A member that is refused for its release runs, and has its own alert.
 fn down_members(mesh: &Mesh, own: &NodeId) -> Epochs {
     let remembered = mesh.missing_members().into_iter().filter(|_| !mesh.is_ephemeral(own));
     let mut down: Epochs = remembered.map(|(member, _)| (member.node, member.epoch)).collect();
@@ -206,6 +207,8 @@ fn down_members(mesh: &Mesh, own: &NodeId) -> Epochs {
             false => down.remove(&member.node),
         };
     }
+    let too_old = mesh.too_old();
+    down.retain(|member, _| !too_old.contains(member));
     down
 }
 

@@ -9,6 +9,7 @@ fn max(sustained: u32) -> ThresholdRule {
         id: "cpu".to_owned(),
         metric_name: "cpu_percent".to_owned(),
         component: None,
+        labels: Labels::new(),
         kind: ThresholdKind::Max,
         warning: Some(80.0),
         critical: Some(90.0),
@@ -19,8 +20,8 @@ fn max(sustained: u32) -> ThresholdRule {
 }
 
 fn of_node(rule: ThresholdRule) -> Threshold {
-    let (labels, scope) = (Labels::new(), ThresholdScope::Node);
-    Threshold { rule, labels, scope }
+    let scope = ThresholdScope::Node;
+    Threshold { rule, scope }
 }
 
 fn engine(rule: ThresholdRule) -> ThresholdEngine {
@@ -220,12 +221,7 @@ fn a_changed_threshold_keeps_the_series_that_it_still_finds_critical() {
     assert!(node.report(0, "mail", 95.0));
     for (label, expected) in [("mail", true), ("mai", false)] {
         let labels = [("of".to_owned(), label.to_owned())].into();
-        node.0
-            .add(Threshold {
-                labels,
-                ..of_node(max(1))
-            })
-            .unwrap();
+        node.0.add(of_node(ThresholdRule { labels, ..max(1) })).unwrap();
         assert_eq!(node.report(0, "sms", 99.0), expected);
     }
     assert!(node.report(0, "mai", 95.0));
@@ -451,4 +447,13 @@ fn the_queue_depth_of_the_bus_matches_only_a_threshold_that_names_its_component(
         };
         assert_eq!(of_node(rule).applies_to(&id), expected, "{named:?} {id:?}");
     }
+}
+
+#[test]
+fn the_stored_json_has_the_labels_beside_the_rule() {
+    let rule = r#"{"id":"deep","metric_name":"depth","kind":"max","critical":1.0,"sustained":1,"hysteresis":0.05,"enabled":true}"#;
+    let stored = format!(r#"{{"rule":{rule},"labels":{{"queue":"mail"}},"scope":"mesh"}}"#);
+    let threshold: Threshold = serde_json::from_str(&stored).unwrap();
+    assert_eq!(threshold.rule.labels["queue"], "mail");
+    assert_eq!(serde_json::to_string(&threshold).unwrap(), stored);
 }

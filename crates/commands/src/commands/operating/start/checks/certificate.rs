@@ -91,7 +91,7 @@ impl CertificateHistory {
 
     /// Raises or ends the alert. Call it only once the site has answered.
     pub(super) fn report(&self, node: &Node, check: &str, options: &CheckOptions) {
-        let (keeper, subject, now) = (node.keeper(), subject(node, check), Timestamp::now());
+        let (keeper, subject, now) = (node.internals().keeper(), subject(node, check), Timestamp::now());
         let problem = |words: String| Problem::new(KIND, &subject, words).context(json!({"service": check}));
         let due = self
             .present

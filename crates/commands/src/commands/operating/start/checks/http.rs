@@ -82,7 +82,9 @@ impl HttpRun<'_> {
             }
             None => self.options.read_headers(),
         };
-        let parse = |(name, value): (String, String)| Ok((HeaderName::try_from(name)?, HeaderValue::try_from(value)?));
+        let parse = |(name, value): (String, String)| {
+            Ok((HeaderName::try_from(name)?, HeaderValue::from_bytes(value.as_bytes())?))
+        };
         read.map_err(anyhow::Error::msg)?.into_iter().map(parse).collect()
     }
 

@@ -10,7 +10,6 @@ use bellwether_protocol::life::EndedEpochs;
 use bellwether_protocol::replay::plan::{Absence, Availability, Coverage, Fate, Plan, Sighting, Standing, Told};
 
 use crate::feeds::copies::find_copies;
-use crate::linking::questions::NoAnswer;
 use crate::members::lives::Absentee;
 use crate::mesh::Mesh;
 
@@ -170,13 +169,12 @@ impl Locator {
             return BTreeMap::new();
         }
         let (histories, missing) = mesh.histories(self.instance, nodes).await;
-        // Earlier releases refuse the question.
-        let silent = missing.into_iter().filter(|(_, reason)| *reason != NoAnswer::Refused);
+        let silent = missing.into_keys().map(|node| (node, Told::Silent));
         let told = histories.into_iter().map(|(node, history)| {
             let known = mesh.epochs_before(&node, history.epoch);
             (node, Told::History(Box::new(history), known))
         });
-        told.chain(silent.map(|(node, _)| (node, Told::Silent))).collect()
+        told.chain(silent).collect()
     }
 
     /// What arrives from each awaited node, and its fate if it is absent. Cheaper than a [look](Self::look) at all nodes.

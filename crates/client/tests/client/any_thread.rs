@@ -1,24 +1,8 @@
-//! The interface that programs of the first version use: all names, and futures that run on any thread. It is enough
-//! that this compiles.
+//! The futures of the package run on any thread. It is enough that this compiles.
 
 use std::time::Duration;
 
 use bellwether_client::{Asked, Assurance, Client, Draft, Inbox, Instance, MeshWatch, Subscription, TypedDraft};
-
-/// Every name that the package had.
-mod names {
-    #![expect(unused_imports, reason = "they only have to exist")]
-
-    use bellwether_client::{
-        AddressError, AsAddress, Asked, Assurance, Batch, Beginning, BeginningError, CallError, Client, Confirm,
-        ConfirmTextError, ConnectError, ContentType, Continuation, Cursor, CursorError, Delivery, Draft, DraftError,
-        Epoch, EpochEnded, Gap, HeaderError, Headers, Inbox, Instance, InstanceError, InstanceInfo, InstanceSnapshot,
-        Item, LaneSnapshot, Link, Live, Loss, Member, MeshWatch, Message, MessageId, NodeAddress, NodeId, NodeIdError,
-        Options, Path, Pattern, PeerOutcome, ProcessSnapshot, PublishError, Published, PublishedTyped, Query,
-        Reconnected, ReplyError, RequestError, Snapshot, StreamError, Subscribe, SubscribeError, Subscribed,
-        Subscriber, Subscription, Timestamp, Topic, TopicError, TypedDraft, WorstSubscriber,
-    };
-}
 
 #[expect(dead_code, reason = "it only has to compile")]
 fn calls_run_on_any_thread(
