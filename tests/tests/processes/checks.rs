@@ -147,7 +147,6 @@ async fn an_http_check_reads_the_body_looks_behind_redirects_and_keeps_its_secre
         "{at}/200', {secret}                               | healthy   | answers 200
         {at}/to?/200', {secret}, {follow}                  | healthy   | after a redirect
         {at}/to?//{other}/200', {secret}, {follow}         | unhealthy | lacks the text
-        {at}/200', headers = ['X-Name: Müller']            | healthy   | answers 200
         {at}/200', headers_file = '/no/such'               | unhealthy | /no/such
         {at}/half', timeout_ms = 500                       | unhealthy | no result within 500 ms
         {at}/to?/503'                                      | degraded  | 503
@@ -160,6 +159,7 @@ async fn an_http_check_reads_the_body_looks_behind_redirects_and_keeps_its_secre
         {at}/loop', {follow}                               | unhealthy | more than 10 times
         {at}/401', expect_status = 401                     | healthy   | 401
         {at}/to?/200', expect_status = '2xx'               | unhealthy | not in `expect_status`
+        {at}/200', headers = ['X-Name: Müller']            | healthy   | answers 200
         http = 'https://{own}', tls_skip_verify = true     | unhealthy | does not speak TLS"
     );
     let node = expect_results(&lab, &table).await;
