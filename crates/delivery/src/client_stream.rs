@@ -26,6 +26,8 @@ use crate::threads::MovingStream;
 const FREE_BYTES: usize = 2 * NARROW_BYTES;
 /// What a larger write leaves at most in the kernel and in TLS.
 const MAX_UNSENT_BYTES: usize = 128 * 1024;
+/// What a Unix socket takes in one piece.
+const UNIX_SEGMENT_BYTES: usize = 32 * 1024;
 
 /// A connection of any kind, for the task that serves it.
 #[derive(Debug)]
@@ -44,6 +46,24 @@ enum Kind {
     /// TLS takes some KiB. In a box, they are not part of each other client.
     Tls(Box<TlsStream<MovingStream>>),
     Unix(UnixStream),
+}
+
+impl Kind {
+    fn tcp_socket(&self) -> Option<SockRef<'_>> {
+        let stream = match self {
+            Self::Tcp(stream) => stream.socket(),
+            Self::Tls(stream) => stream.get_ref().0.socket(),
+            Self::Unix(_) => None,
+        };
+        stream.map(SockRef::from)
+    }
+
+    fn segment_bytes(&self) -> usize {
+        match self.tcp_socket() {
+            Some(socket) => socket.tcp_mss().unwrap_or(0) as usize,
+            None => UNIX_SEGMENT_BYTES,
+        }
+    }
 }
 
 trait Io: AsyncRead + AsyncWrite + Unpin {}
@@ -72,6 +92,9 @@ impl ClientStream {
 
     fn new(kind: Kind) -> Self {
         let place = Place::current();
+        // A socket takes its first segment whatever its client does, and on this host that is large. So a new program here
+        // passes a crowd of new phones.
+        place.on_taken(kind.segment_bytes(), Duration::ZERO);
         Self {
             kind,
             reserved: place.pool().count(0),
@@ -158,13 +181,8 @@ fn has_room(socket: &impl AsFd) -> io::Result<()> {
 impl Drop for ClientStream {
     /// Otherwise the kernel keeps the rest for minutes.
     fn drop(&mut self) {
-        let stream = match &self.kind {
-            Kind::Tcp(stream) => stream.socket(),
-            Kind::Tls(stream) => stream.get_ref().0.socket(),
-            Kind::Unix(_) => None,
-        };
-        if let Some(stream) = stream.filter(|_| self.place.must_reset()) {
-            let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
+        if let Some(socket) = self.kind.tcp_socket().filter(|_| self.place.must_reset()) {
+            let _ = socket.set_linger(Some(Duration::ZERO));
         }
     }
 }

@@ -5,12 +5,12 @@ mod waiting;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bellwether::{ClientMemory, ClientTask, MemoryPool, Need, Reservation, SMALL_BYTES};
+use bellwether::{ClientMemory, ClientTask, MemoryPool, Need, Pace, Reservation, SMALL_BYTES};
 use bellwether_lock::Mutex;
 use tokio::time::Instant;
 
@@ -40,9 +40,7 @@ pub struct Place {
     is_given_up: AtomicBool,
     /// Bytes that the kernel has to send before the socket has room again.
     unsent: AtomicUsize,
-    /// Bytes that the client has taken, and the microseconds for which it was blocked: its pace.
-    taken: AtomicU64,
-    blocked_us: AtomicU64,
+    pace: Mutex<Pace>,
     /// Set while a message waits for memory. Only one does, since the connection can begin only one.
     wait: Mutex<Option<Box<Wait>>>,
     is_waiting: AtomicBool,
@@ -82,8 +80,9 @@ impl Place {
             }
             this.end_wait(has_memory, context);
             let is_blocked = this.is_blocked.load(Relaxed);
-            if this.has_read.swap(false, Relaxed) || !is_blocked {
-                (stall.end().into_iter()).for_each(|time| add(&this.blocked_us, time.as_micros() as u64));
+            let has_moved = this.has_read.swap(false, Relaxed) || !is_blocked;
+            if has_moved && let Some(time) = stall.end() {
+                this.pace.lock().on_waited(time);
             }
             if !is_blocked {
                 return Poll::Pending;
@@ -101,6 +100,18 @@ impl Place {
         &self.memory.output
     }
 
+    /// What its client has shown of its speed.
+    pub fn pace(&self) -> Pace {
+        *self.pace.lock()
+    }
+
+    /// Notes that the client has taken these bytes within this time, other than from the socket of this task.
+    pub fn on_taken(&self, bytes: usize, time: Duration) {
+        let mut pace = self.pace.lock();
+        pace.on_taken(bytes);
+        pace.on_waited(time);
+    }
+
     /// The size at which output is written before more is rendered: `wide`, as long as the pool is ample.
     pub fn batch_bytes(&self, wide: usize) -> usize {
         match self.pool().is_ample() {
@@ -111,12 +122,12 @@ impl Place {
 
     /// Whether a request is read while this much output is unread. Many clients send all their requests before they read.
     pub fn may_answer(&self, unread: usize, max_unread: usize) -> bool {
-        unread < max_unread && (unread < SMALL_BYTES || self.pool().admits(Need::SMALL))
+        unread < max_unread && (unread < SMALL_BYTES || self.pool().admits(Need::READ))
     }
 
     /// Notes that the socket has taken these bytes, and that `unsent` bytes wait there.
     pub(crate) fn on_written(&self, bytes: usize, unsent: usize) {
-        add(&self.taken, bytes as u64);
+        self.pace.lock().on_taken(bytes);
         self.unsent.store(unsent, Relaxed);
     }
 
@@ -136,11 +147,6 @@ impl Place {
     pub(crate) fn must_reset(&self) -> bool {
         self.is_given_up.load(Relaxed) && self.is_blocked.load(Relaxed)
     }
-}
-
-/// Adds to a number that only one task changes.
-fn add(sum: &AtomicU64, more: u64) {
-    sum.store(sum.load(Relaxed) + more, Relaxed);
 }
 
 /// The beginning of a message that a client is sending.
@@ -202,7 +208,7 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const MESSAGE_BYTES: usize = 100_000;
+    const MESSAGE_BYTES: usize = 300_000;
 
     /// A node whose pool has room for eight messages, and connections that each hold one. They take something in this interval.
     fn with_readers(readers: usize, interval: Duration) -> (Arc<ClientMemory>, JoinSet<()>) {
@@ -252,10 +258,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn steady_readers_keep_their_messages_and_only_small_messages_and_prompt_clients_pass_them() {
+    async fn steady_readers_keep_their_messages_and_only_smaller_messages_and_prompt_clients_pass_them() {
         let (memory, mut connections) = with_readers(8, 3 * SECOND);
         assert!(!may_begin(&memory, 0, MESSAGE_BYTES).await);
-        assert!(may_begin(&memory, 0, SMALL_BYTES).await);
+        assert!(may_begin(&memory, 0, 256 * 1024).await);
         assert!(may_begin(&memory, 3 * MESSAGE_BYTES, MESSAGE_BYTES).await);
         assert_eq!(memory.closed.value(), 0);
         let finishing = async {

@@ -104,7 +104,7 @@ pub use bellwether_message::views::LiveReport;
 
 #[doc(hidden)]
 pub use bellwether_broker::{
-    ClientMemory, ClientTask, MemoryPool, Need, ReadRoom, Reservation, SMALL_BYTES, UserShare,
+    ClientMemory, ClientTask, MemoryPool, Need, Pace, ReadRoom, Reservation, SMALL_BYTES, UserShare,
 };
 #[doc(hidden)]
 pub use bellwether_reporting::audit;

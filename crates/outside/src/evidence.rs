@@ -5,7 +5,7 @@ use std::time::Duration;
 use bellwether::access::Caller;
 use bellwether::catalogue::log_record::LogRecord;
 use bellwether::subscriptions::{Query, Search, SubscribeOptions};
-use bellwether::{Delivery, Instance, Node, Pattern, ReplayFrom};
+use bellwether::{Delivery, Instance, Node, Pace, Pattern, ReplayFrom};
 use bellwether_message::{Severity, Timestamp};
 use tokio::time::{Instant, timeout_at};
 
@@ -93,9 +93,9 @@ impl Evidence {
             ..Search::default()
         };
         let (all, search) = (Pattern::new("*").ok()?, Some((search, caller.clone())));
-        let opened = node
-            .internals()
-            .subscribe_without_report(Instance::Logging, [all], options, search, None);
+        let opened =
+            node.internals()
+                .subscribe_without_report(Instance::Logging, [all], options, search, None, Pace::default());
         let (mut subscription, mut found) = (opened.await.ok()?, Vec::new());
         loop {
             match subscription.next().await? {

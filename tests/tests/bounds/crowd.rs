@@ -56,7 +56,7 @@ async fn server() -> Server {
 
 /// The listeners of a node, for clients that read only when they are told to.
 pub(crate) struct Doors {
-    http: SocketAddr,
+    pub(crate) http: SocketAddr,
     pub(crate) nats: SocketAddr,
     /// Empty for an open node.
     token: String,

@@ -16,12 +16,10 @@ use tokio::time::sleep;
 use crate::MIB;
 use crate::clients::{Http, NatsClient};
 use crate::crowd::Doors;
-use crate::paces::{END, SteadyCrowd};
+use crate::paces::{END, SteadyCrowd, WITNESS_BYTES};
 
 /// The limits, each with the number of subscribers that it must admit.
 const LIMITS: [(usize, usize); 2] = [(256 * MIB, 2_500), (1024 * MIB, 12_500)];
-/// The reader gets a message of this size after each batch for the others.
-const TICK_BYTES: usize = 10_000;
 
 struct Cgroup(PathBuf);
 
@@ -75,14 +73,16 @@ struct Scene {
 }
 
 impl Scene {
-    /// Publishes a message of this size on each topic, and lets the reader keep up.
+    /// Publishes a message of this size on each topic. After each batch, the reader gets one of [`WITNESS_BYTES`].
     async fn publish(&mut self, topics: impl IntoIterator<Item = String>, bytes: usize) {
         let line = |topic: &str, bytes| {
             let payload = "x".repeat(bytes) + END;
             format!("{{\"instance\":\"events\",\"topic\":\"{topic}\",\"payload\":\"{payload}\"}}\n")
         };
         for some in Vec::from_iter(topics).chunks((MIB / bytes).max(1)) {
-            let lines = String::from_iter(some.iter().map(|topic| line(topic, bytes))) + &line("awake", TICK_BYTES);
+            // Both sizes come from both nodes.
+            let awake = line("awake", WITNESS_BYTES[self.batches / 2 % 2]);
+            let lines = String::from_iter(some.iter().map(|topic| line(topic, bytes))) + &awake;
             self.batches += 1;
             let publisher = &mut self.publishers[self.batches % 2];
             let answer = publisher.post("/v1/publish", "application/x-ndjson", lines).await;
@@ -110,6 +110,29 @@ impl Scene {
         sleep(Duration::from_secs(10)).await;
         crowd.finish().await;
         Vec::new()
+    }
+
+    /// Each of these phones asks for a value of its own, and falls asleep. New clients get their values meanwhile.
+    async fn fall_asleep_over_values(&mut self, phones: usize, bytes: usize) -> Vec<Http> {
+        let of_phones = (0..phones).map(|phone| (format!("phone{phone}"), bytes));
+        let of_witnesses = WITNESS_BYTES.map(|bytes| (format!("witness{bytes}"), bytes));
+        assert!(self.publishers[0].call("PUT /v1/kv/b").await.status.is_success());
+        for (key, bytes) in of_phones.chain(of_witnesses) {
+            let put = format!("PUT /v1/kv/b/keys/{key} {}", "x".repeat(bytes));
+            assert!(self.publishers[0].call(&put).await.status.is_success());
+        }
+        let mut crowd = Vec::new();
+        for phone in 0..phones {
+            let get = format!("GET /v1/kv/b/keys/phone{phone}");
+            crowd.push(self.doors.request(&get, "\r\n").await);
+        }
+        for bytes in WITNESS_BYTES.into_iter().cycle().take(20) {
+            let mut witness = Client::connect(self.doors.http).await;
+            let value = witness.get(&format!("/v1/kv/b/keys/witness{bytes}")).await;
+            assert_eq!(value.body.len(), bytes);
+            self.publish(["other".to_owned()], bytes).await;
+        }
+        crowd
     }
 
     async fn prepare(&self, requests: impl IntoIterator<Item = String>) {
@@ -187,7 +210,7 @@ async fn play(a: &Process, b: &Process, subscribers: usize, situation: &impl Asy
     };
     let _crowd = situation(&mut scene).await;
     for _ in 0..50 {
-        scene.publish(["other".to_owned()], TICK_BYTES).await;
+        scene.publish(["other".to_owned()], 10_000).await;
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -199,6 +222,14 @@ async fn a_node_of_256_mib_serves_a_steady_crowd_beside_stalled_clients() {
         let stalled = scene.stall("NATS", 30, (1, 900_000)).await;
         scene.read_steadily("HTTP", 570).await;
         stalled
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_of_256_mib_serves_new_clients_beside_phones_that_fall_asleep() {
+    under(&LIMITS[..1], "asleep over values", async |scene| {
+        scene.fall_asleep_over_values(400, 200_000).await
     })
     .await;
 }

@@ -20,6 +20,8 @@ use crate::{MIB, nowhere};
 
 const BUDGET: usize = 8 * MIB;
 const LARGE_BYTES: usize = 400_000;
+/// Messages of these sizes never wait behind slow readers.
+pub(crate) const WITNESS_BYTES: [usize; 2] = [20_000, 200_000];
 /// A steady reader takes 40 kB a second.
 const SIP: (usize, Duration) = (4_000, Duration::from_millis(100));
 /// The end of each message that readers look for.
@@ -158,7 +160,7 @@ async fn steady_readers_that_need_more_than_the_budget_each_get_their_message_or
 }
 
 #[tokio::test]
-async fn small_reads_pass_a_full_pool_and_large_ones_follow_once_it_has_room() {
+async fn reads_up_to_256_kib_pass_a_full_pool_and_larger_ones_follow_once_it_has_room() {
     let (server, peer) = server_and_peer().await;
     with_stream(&server).await;
     server.prepare(["PUT /v1/kv/b"]).await;
@@ -191,7 +193,9 @@ async fn small_reads_pass_a_full_pool_and_large_ones_follow_once_it_has_room() {
         );
         <[usize; 5]>::from(tokio::join!(own, of_peer, follow, get_by_nats, get))
     };
-    for (name, text) in [("small", END.to_owned()), ("large", large())] {
+    let passing = [END.len(), WITNESS_BYTES[0], WITNESS_BYTES[1]];
+    let texts = passing.map(|bytes| (bytes.to_string(), "x".repeat(bytes)));
+    for (name, text) in texts.into_iter().chain([("large".to_owned(), large())]) {
         for (node, topic) in [(&server.node, "own"), (&peer, "peer")] {
             node.publish(Instance::Events, &draft(&format!("{topic}:{name}"), &text))
                 .unwrap();
@@ -208,15 +212,86 @@ async fn small_reads_pass_a_full_pool_and_large_ones_follow_once_it_has_room() {
             pool.has_waiters() && pool.used() == BUDGET / 2
         })
         .await;
-        let sizes = read_all("small").await;
-        assert!(
-            sizes.iter().all(|bytes| (END.len()..1_000).contains(bytes)),
-            "{sizes:?}"
-        );
+        for bytes in passing {
+            let sizes = read_all(&bytes.to_string()).await;
+            let expected = bytes..bytes + 1_000 - END.len();
+            assert!(sizes.iter().all(|size| expected.contains(size)), "{sizes:?}");
+        }
         drop(held);
     };
     let (sizes, ()) = tokio::join!(read_all("large"), meanwhile);
     assert!(sizes.iter().all(|bytes| *bytes > LARGE_BYTES), "{sizes:?}");
+}
+
+#[tokio::test]
+async fn a_new_subscriber_or_worker_gets_messages_up_to_256_kib_at_a_full_pool() {
+    let (server, _peer) = server_and_peer().await;
+    with_stream(&server).await;
+    let doors = Doors::wide(&server);
+    let _held = fill(&server);
+    for (user, bytes) in WITNESS_BYTES.into_iter().enumerate() {
+        let text = "x".repeat(bytes) + END;
+        let mut readers = Vec::new();
+        for protocol in ["HTTP", "WebSocket", "Phoenix", "NATS"] {
+            readers.extend(doors.subscribers(protocol, user..user + 1).await);
+        }
+        for protocol in ["HTTP", "NATS"] {
+            let message = draft(&Doors::topic(protocol, user), &text);
+            server.node.publish(Instance::Events, &message).unwrap();
+        }
+        let group = json!({"stream": "s", "patterns": [format!("s:{user}")], "begin": "earliest"});
+        let append = format!("POST /v1/append/s/s:{user}?expect=any {text}");
+        server
+            .prepare([append, format!("PUT /v1/groups/g{user} {group}")])
+            .await;
+        readers.push(doors.request(&format!("GET /v1/work/g{user}"), "\r\n").await);
+        for mut reader in readers {
+            let mut read = Vec::new();
+            while !String::from_utf8_lossy(&read).contains(END) {
+                assert!(soon("its message", reader.0.read_buf(&mut read)).await.unwrap() > 0);
+            }
+        }
+    }
+}
+
+/// The bytes that this process has read from files.
+fn bytes_read() -> usize {
+    let figures = std::fs::read_to_string("/proc/self/io").unwrap();
+    let read = figures.lines().find_map(|line| line.strip_prefix("rchar: "));
+    read.unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn a_value_that_has_to_wait_for_memory_is_loaded_only_then() {
+    const VALUE_BYTES: usize = 900_000;
+    // No peer, which would read the value for its copy.
+    let server = Server::start().await;
+    let memory = server.node.internals().client_memory();
+    memory.set_limit(BUDGET);
+    let put = format!("PUT /v1/kv/b/keys/k {}", "x".repeat(VALUE_BYTES));
+    server.prepare(["PUT /v1/kv/b".to_owned(), put]).await;
+    for protocol in ["HTTP", "NATS"] {
+        let get = async {
+            if protocol == "HTTP" {
+                return server.call(&owner(), "GET /v1/kv/b/keys/k").await.body.len();
+            }
+            let mut nats = NatsClient::connect(server.nats, &owner()).await;
+            nats.request("DIRECT.GET.KV_b.$KV.b.k").await;
+            nats.next().await.0
+        };
+        let held = fill(&server);
+        let before = bytes_read();
+        let meanwhile = async {
+            patiently("it waits", async || memory.output.has_waiters()).await;
+            assert!(bytes_read() - before < VALUE_BYTES, "{protocol}");
+            drop(held);
+        };
+        let (bytes, ()) = tokio::join!(get, meanwhile);
+        assert!(
+            bytes >= VALUE_BYTES && bytes_read() - before >= VALUE_BYTES,
+            "{protocol}"
+        );
+    }
 }
 
 /// The feeds of this node, of its earlier epoch on disk, and of a peer are dropped and read again many times.
@@ -243,11 +318,12 @@ async fn a_replay_that_has_to_drop_what_it_has_read_delivers_each_message_once_a
     wait_until_linked([&node, &peer]).await;
     let server = serve(lab, node);
     for from in ["earliest", "last:120"] {
-        // Also beyond what a prompt client may overdraw.
+        // Also the reserve, except for its last part, which reads and small messages get.
         let overdraw = || {
+            let pool = &server.node.internals().client_memory().output;
             (
                 fill(&server),
-                server.node.internals().client_memory().output.count(BUDGET / 8),
+                [BUDGET / 4, BUDGET / 4 - BUDGET / 64].map(|bytes| pool.count(bytes)),
             )
         };
         let mut held = Some(overdraw());

@@ -89,6 +89,7 @@ impl OpenSubscription {
         let open_room = |request: Box<_>| ClientPresence::open(node, session, *request).map(Box::new);
         let presence = filter.presence.map(open_room).transpose()?;
         let user = session.user().map(|user| share_of(node, session.caller().name(), user));
+        let pace = Place::current().pace();
         let mut waiting = JoinSet::new();
         for (instance, patterns) in patterns {
             let from = match from.for_instance(instance) {
@@ -108,7 +109,7 @@ impl OpenSubscription {
             let search = filter.search.clone().map(|search| (*search, session.caller().clone()));
             waiting.spawn(async move {
                 node.internals()
-                    .subscribe_without_report(instance, patterns, options, search, user)
+                    .subscribe_without_report(instance, patterns, options, search, user, pace)
                     .await
             });
         }

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use bellwether::{Envelope, MemoryPool, Need, Reservation, Subscription};
 
@@ -13,6 +12,9 @@ use crate::output::takes_memory;
 
 /// The wait of a connection for the memory of its next large message.
 pub(super) struct Wait {
+    /// Of the message that waits with the highest rank.
+    bytes: usize,
+    need: Need,
     reserving: Pin<Box<dyn Future<Output = Reservation> + Send>>,
     /// Lasts for one poll of the connection, so a client that takes no output by then holds nothing.
     granted: Option<Reservation>,
@@ -20,6 +22,13 @@ pub(super) struct Wait {
     /// One for each subscription or worker whose message waits, in order, and their addresses.
     wakers: Vec<Waker>,
     known: HashSet<usize>,
+}
+
+impl Wait {
+    /// Whether memory has come for a message of this size. It serves only one.
+    fn take_grant(&mut self, bytes: usize) -> bool {
+        self.granted.is_some() && bytes <= self.bytes && !std::mem::replace(&mut self.is_used, true)
+    }
 }
 
 impl std::fmt::Debug for Wait {
@@ -81,27 +90,34 @@ impl Place {
         if !takes_memory(message) {
             return Poll::Ready(());
         }
-        let (this, bytes) = (Self::current(), message.payload().len());
-        let pace = (
-            this.taken.load(Relaxed),
-            Duration::from_micros(this.blocked_us.load(Relaxed)),
-        );
-        let need = Need::at_pace(bytes, is_user, pace);
+        let this = Self::current();
+        let bytes = message.payload().len();
+        let need = Need::of(bytes, is_user, this.pace());
         let mut wait = this.wait.lock();
-        let granted = wait.as_mut().filter(|wait| wait.granted.is_some());
-        if this.pool().admits(need) || granted.is_some_and(|wait| !std::mem::replace(&mut wait.is_used, true)) {
+        if this.pool().admits(need) || wait.as_mut().is_some_and(|wait| wait.take_grant(bytes)) {
             return Poll::Ready(());
         }
-        let pool = this.pool().clone();
+        let reserve = || {
+            let pool = this.pool().clone();
+            Box::pin(async move { pool.reserve_for(bytes, need).await })
+        };
         let wait = wait.get_or_insert_with(|| {
             Box::new(Wait {
-                reserving: Box::pin(async move { pool.reserve_for(bytes, need).await }),
+                bytes,
+                need,
+                reserving: reserve(),
                 granted: None,
                 is_used: false,
                 wakers: Vec::new(),
                 known: HashSet::new(),
             })
         });
+        // A message of one subscription does not wait behind a larger one of another.
+        if wait.granted.is_none() && bytes < wait.bytes && need.rank() > wait.need.rank() {
+            wait.bytes = bytes;
+            wait.need = need;
+            wait.reserving = reserve();
+        }
         if wait.known.insert(context.waker().data().addr()) {
             wait.wakers.push(context.waker().clone());
         }

@@ -24,6 +24,7 @@ use serde_json::{Map, Value, json};
 use crate::api::Api;
 use crate::durable::streams::{HomeQuery, changes_of, parse_limits, returns_default_copies};
 use crate::durable::streams::{add_remainders, check_known, check_name};
+use crate::http::admission::Trial;
 use crate::http::body::{parse_optional, read_within};
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameter, query_flag};
@@ -350,13 +351,22 @@ pub(crate) async fn get(
     Call { api, client, query }: Call<GetQuery>,
     path: InPath<2>,
     headers: HeaderMap,
+    trial: Trial,
 ) -> Result<Response, Refusal> {
     let [name, key] = path.all()?;
     let found = find(&api, &name).await?;
     let topic = found.bucket.topic(&key).map_err(Refusal::bad_field)?;
     may_receive_all(client.caller(), Bucket::INSTANCE, &[Pattern::from(topic.clone())])?;
     let values = api.node.streams().bucket(&found.bucket);
-    let newest = match query_flag("stale", query.stale.as_deref())? {
+    let is_stale = query_flag("stale", query.stale.as_deref())?;
+    let size = || api.node.streams().size_of_newest(found.bucket.stream(), topic.as_str());
+    // A client that has the value already gets a short answer.
+    if !headers.contains_key(header::IF_NONE_MATCH)
+        && let Some(unloaded) = trial.put_off(size)
+    {
+        return Ok(unloaded);
+    }
+    let newest = match is_stale {
         true => values.stale().newest(&topic).await?,
         false => values.newest(&topic).await?,
     };

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
-use axum::response::Response;
-use bellwether::Node;
+use axum::response::{IntoResponse, Response};
+use bellwether::{Node, SMALL_BYTES};
 use bellwether_delivery::{Reason, Refusal, admit_subscriber, counted};
 use tokio::time::timeout;
 
@@ -14,6 +14,28 @@ use crate::routes::Class;
 const MAX_WAIT: Duration = Duration::from_secs(10);
 /// Whole answers up to this size do not count. The buffers of their connection are larger.
 const FREE_BYTES: u64 = 4 * 1024;
+
+/// Whether an answer is built while memory is short, and so may be dropped.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Trial {
+    is_on: bool,
+}
+
+/// Marks the response of a handler that has not loaded its answer of this size. It is called again once there is room for that.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unloaded(pub(crate) usize);
+
+impl Trial {
+    pub(crate) const ON: Self = Self { is_on: true };
+
+    /// The response of a handler that should not load its answer yet. `size` gives the bytes of that, if they are known.
+    pub(crate) fn put_off(self, size: impl FnOnce() -> Option<usize>) -> Option<Response> {
+        let bytes = self.is_on.then(size)?.filter(|bytes| *bytes > SMALL_BYTES)?;
+        let mut response = ().into_response();
+        response.extensions_mut().insert(Unloaded(bytes));
+        Some(response)
+    }
+}
 
 /// Fails if the node has no place for the connection of a request. `beyond` is the limit that the connection exceeds, if it does.
 pub(crate) fn admit(node: &Node, class: Class, beyond: Option<usize>) -> Result<(), Refusal> {

@@ -8,10 +8,11 @@ use axum::extract::{FromRef, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
-use bellwether::Need;
-use bellwether_delivery::{Handover, Refusal, Transport};
+use bellwether::{Need, ReadRoom};
+use bellwether_delivery::{Handover, Place, Refusal, Transport};
 
 use crate::api::Api;
+use crate::http::admission::{Trial, Unloaded};
 use crate::http::body::{self, Share};
 use crate::http::client::{self, Client};
 use crate::http::{admission, cors, forwarded};
@@ -36,6 +37,7 @@ pub(crate) struct Exchange {
     pub(crate) client: Option<Client>,
     pub(crate) is_forwarded: bool,
     pub(crate) share: Share,
+    pub(crate) trial: Trial,
 }
 
 /// Answers a request.
@@ -76,6 +78,7 @@ async fn admit(connection: Arc<Connection>, mut request: Request) -> Response {
         client,
         is_forwarded,
         share: Share::default(),
+        trial: Trial::default(),
     };
     let mut response = tokio::select! {
         biased;
@@ -109,30 +112,33 @@ async fn handle(found: Found, mut request: Request, mut exchange: Exchange) -> R
     let pool = &exchange.connection.api.node.internals().client_memory().output;
     // Any list may be large. Probes never wait.
     let is_list = request.method() == Method::GET && route.class.authentication == Authentication::Required;
-    if route.class.building_bytes > 0 || is_list && !route.class.stays && !pool.admits(Need::SMALL) {
+    if route.class.building_bytes > 0 || is_list && !route.class.stays && !pool.admits(Need::READ) {
         return Box::pin(build(route, request, exchange)).await;
     }
     Ok((route.handler)(request, exchange).await)
 }
 
-/// Answers a request that only reads. If the answer is large and has to wait for memory, it is dropped and built again.
+/// Answers a request that only reads. If the answer has to wait for memory, it is dropped and built again.
 async fn build(route: &Route, request: Request, exchange: Exchange) -> Result<Response, Refusal> {
     let node = exchange.connection.api.node.clone();
-    let reserving = node
-        .internals()
-        .client_memory()
-        .output
-        .reserve_read(route.class.building_bytes);
+    let pool = &node.internals().client_memory().output;
+    let reserving = ReadRoom::reserve(pool, route.class.building_bytes, Place::current().pace());
     let mut room = admission::within_time(&node, reserving).await?;
     let (head, _) = request.into_parts();
     if room.is_on_trial() && route.class.building_bytes > 0 {
-        let response = (route.handler)(Request::from_parts(head.clone(), Body::empty()), exchange.clone()).await;
+        let on_trial = Exchange {
+            trial: Trial::ON,
+            ..exchange.clone()
+        };
+        let response = (route.handler)(Request::from_parts(head.clone(), Body::empty()), on_trial).await;
+        let unloaded = response.extensions().get::<Unloaded>().copied();
         // A stream counts its own chunks.
-        if room.keeps(response.body().size_hint().exact().unwrap_or(0) as usize) {
+        let built = response.body().size_hint().exact().unwrap_or(0) as usize;
+        if room.keeps(unloaded.map_or(built, |Unloaded(bytes)| bytes)) && unloaded.is_none() {
             return Ok(response);
         }
         drop(response);
-        admission::within_time(&node, room.wait_for_large()).await?;
+        admission::within_time(&node, room.end_trial()).await?;
     }
     Ok((route.handler)(Request::from_parts(head, Body::empty()), exchange).await)
 }
@@ -160,5 +166,6 @@ arguments! {
     Transport = |exchange| exchange.connection.transport;
     Handover = |exchange| exchange.connection.handover.clone();
     Share = |exchange| exchange.share.clone();
+    Trial = |exchange| exchange.trial;
     forwarded::Forwarded = |exchange| Self(exchange.is_forwarded);
 }

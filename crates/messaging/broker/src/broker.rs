@@ -51,7 +51,7 @@ pub use self::topic_watch::TopicWatch;
 use crate::client_memory::ClientMemory;
 use crate::counters::Counters;
 use crate::interest::SharedInterest;
-use crate::memory_pool::MemoryPool;
+use crate::memory_pool::{MemoryPool, Pace};
 use crate::settings::InstanceSettings;
 
 /// The interval at which empty rings give their memory back. Doing that after each read would slow a message for a crowd by a tenth.
@@ -67,6 +67,8 @@ pub struct Broker {
     client: Option<Arc<ClientInfo>>,
     /// Set if that client is an application's user.
     user: Option<Arc<UserShare>>,
+    /// What that client had shown when it subscribed.
+    pace: Pace,
     /// The scope of the subscriptions made through this handle.
     scope: SubscriptionScope,
     /// When the subscriptions made through this handle begin, if they [catch up](Self::catching_up).
@@ -154,6 +156,7 @@ impl Broker {
             is_nodes_own: false,
             client: None,
             user: None,
+            pace: Pace::default(),
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
@@ -179,6 +182,7 @@ impl Broker {
             is_nodes_own: false,
             client,
             user: None,
+            pace: Pace::default(),
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
             reads_history: false,
@@ -191,6 +195,19 @@ impl Broker {
     pub fn for_user(self, user: Option<UserShare>) -> Self {
         let user = user.map(Arc::new);
         Self { user, ..self }
+    }
+
+    /// Returns this broker for a client whose connection has shown this pace. Its replays begin with that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at_pace(self, pace: Pace) -> Self {
+        Self { pace, ..self }
+    }
+
+    /// See [`at_pace`](Self::at_pace).
+    #[doc(hidden)]
+    pub fn pace(&self) -> Pace {
+        self.pace
     }
 
     /// Set if this handle is [for a user](Self::for_user).

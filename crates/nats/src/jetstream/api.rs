@@ -128,10 +128,15 @@ impl Call {
             Kind::DirectGet | Kind::MessageGet => outbox.room_for_message(request_bytes).await,
             _ => outbox.room_for_request(request_bytes).await,
         };
+        // A value that has to wait for memory is not loaded before.
+        let known_bytes = room.is_on_trial().then(|| self.size_of_value()).flatten();
+        if known_bytes.is_some_and(|bytes| !room.keeps(bytes)) {
+            room.end_trial().await;
+        }
         let mut answer = self.try_to_answer(&to, &outbox, &mut room).await;
         if !room.keeps(answer.1.len()) {
             answer.1 = Vec::new();
-            room.wait_for_large().await;
+            room.end_trial().await;
             answer = self.try_to_answer(&to, &outbox, &mut room).await;
         }
         let (headers, payload) = answer;

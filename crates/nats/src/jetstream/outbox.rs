@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bellwether::streams::Page;
-use bellwether::{MemoryPool, ReadRoom, Reservation};
+use bellwether::{ReadRoom, Reservation};
 use bellwether_delivery::{PAGE_BYTES, Place, hold_payload, keeps_page};
 use bytes::Bytes;
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc};
@@ -30,7 +30,7 @@ type Counted = (Frame, Reservation, Option<Bytes>);
 #[derive(Clone)]
 pub(crate) struct Outbox {
     frames: mpsc::Sender<Counted>,
-    pool: Arc<MemoryPool>,
+    place: Arc<Place>,
     /// One read of a client at a time waits for the pool or is on trial, so that clients take turns.
     turn: Arc<Mutex<()>>,
     reads: Arc<Semaphore>,
@@ -59,7 +59,7 @@ impl Outbox {
         let (frames, receiver) = mpsc::channel(MAX_FRAMES);
         let this = Self {
             frames,
-            pool: Place::current().pool().clone(),
+            place: Place::current(),
             turn: Arc::default(),
             reads: Arc::new(Semaphore::new(0)),
             reads_bytes: 0,
@@ -86,7 +86,7 @@ impl Outbox {
 
     /// Sends a frame of this size, which is only made once it has room. So a payload does not wait beside its copy.
     pub(crate) async fn send_made(&self, bytes: usize, make: impl FnOnce() -> Frame) -> bool {
-        let may_join_others = bytes <= SMALL_FRAME_BYTES && self.pool.is_ample();
+        let may_join_others = bytes <= SMALL_FRAME_BYTES && self.place.pool().is_ample();
         let places = self.frames.reserve_many(if may_join_others { 1 } else { MAX_FRAMES });
         let Some(place) = places.await.ok().and_then(|mut places| places.next()) else {
             return false;
@@ -97,7 +97,8 @@ impl Outbox {
             _ => None,
         };
         let reserved = self
-            .pool
+            .place
+            .pool()
             .count(USUAL_HEAD_BYTES + if shared.is_some() { 0 } else { bytes });
         place.send((frame, reserved, shared));
         true
@@ -123,7 +124,8 @@ impl Outbox {
     pub(crate) async fn room_for_message(&self, request_bytes: usize) -> Room {
         let mut room = self.room_for_request(request_bytes).await;
         let turn = self.turn.clone().lock_owned().await;
-        let of_pool = room.of_pool.insert(self.pool.reserve_read(self.message_bytes).await);
+        let reserving = ReadRoom::reserve(self.place.pool(), self.message_bytes, self.place.pace());
+        let of_pool = room.of_pool.insert(reserving.await);
         room.turn = of_pool.is_on_trial().then_some(turn);
         room
     }
@@ -135,7 +137,7 @@ impl Outbox {
         let is_free = self.reads.available_permits() >= bytes + self.reads_bytes / 2;
         let permits = u32::try_from(bytes).ok().filter(|_| is_free)?;
         Some(Room {
-            of_pool: Some(ReadRoom::for_speed(&self.pool, bytes)?),
+            of_pool: Some(ReadRoom::for_speed(self.place.pool(), bytes)?),
             of_client: Some(self.reads.clone().try_acquire_many_owned(permits).ok()?),
             turn: None,
             is_for_page: true,
@@ -154,7 +156,12 @@ impl Frames {
 }
 
 impl Room {
-    /// Whether an answer of this size may wait for the client. If not, read it again after [`wait_for_large`](Self::wait_for_large).
+    /// Whether its answer may have to be dropped.
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.of_pool.as_ref().is_some_and(ReadRoom::is_on_trial)
+    }
+
+    /// Whether an answer of this size may wait for the client. If not, read it again after [`end_trial`](Self::end_trial).
     pub(crate) fn keeps(&mut self, bytes: usize) -> bool {
         let is_kept = self.of_pool.as_mut().is_none_or(|room| room.keeps(bytes));
         self.turn.take_if(|_| is_kept);
@@ -168,12 +175,12 @@ impl Room {
         is_kept
     }
 
-    /// Waits until a message of any size may be read.
-    pub(crate) async fn wait_for_large(&mut self) {
+    /// Waits until the answer that was not kept may be read, or else a message of any size.
+    pub(crate) async fn end_trial(&mut self) {
         // Small reads of the client go first meanwhile.
         self.turn = None;
         if let Some(room) = &mut self.of_pool {
-            room.wait_for_large().await;
+            room.end_trial().await;
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bellwether_access::Caller;
-use bellwether_broker::{Broker, MAX_PATTERNS, MAX_TAPPED_PATTERNS, SubscribeError, UserShare};
+use bellwether_broker::{Broker, MAX_PATTERNS, MAX_TAPPED_PATTERNS, Pace, SubscribeError, UserShare};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_mesh::{ReplayFrom, Search, Subscription};
 use bellwether_message::user_share::{for_user, is_ordinary};
@@ -77,7 +77,7 @@ impl Node {
         let scope = options.scope;
         let subscription = self
             .internals()
-            .subscribe_without_report(instance, patterns, options, None, None)
+            .subscribe_without_report(instance, patterns, options, None, None, Pace::default())
             .await?;
         let report = self
             .internals()
@@ -197,6 +197,7 @@ impl Internals<'_> {
         }: SubscribeOptions,
         search: Option<(Search, Caller)>,
         user: Option<UserShare>,
+        pace: Pace,
     ) -> Result<Subscription, SubscribeError> {
         let (patterns, mut selection) = select(instance, patterns, severity);
         if let Some((mut search, caller)) = search {
@@ -212,6 +213,7 @@ impl Internals<'_> {
             .node
             .broker_for(client)
             .for_user(user)
+            .at_pace(pace)
             .in_scope(scope)
             .answering_at_once(answers_at_once);
         let broker = broker.reading_history(reads_history && self.node.reads_history(instance));

@@ -73,6 +73,16 @@ async fn one_client_asks_for_the_last_messages_many_times() {
 }
 
 #[tokio::test]
+async fn phones_fall_asleep_over_values_of_their_own() {
+    for (phones, bytes) in [(2_000, 200_000), (500, 900_000)] {
+        under_limits("asleep over values", async |scene| {
+            scene.fall_asleep_over_values(phones, bytes).await
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn all_admitted_clients_stall_in_256_mib() {
     all_admitted_clients_stall(LIMITS[0]).await;
 }

@@ -96,7 +96,7 @@ pub(crate) struct Start {
 impl Start {
     /// Runs the node on this thread and its listeners on another, so that busy clients never delay gossip.
     pub(crate) fn run(mut self) -> Result<(), Failure> {
-        bellwether_heap::fix_limits();
+        bellwether_heap::fix_limits(bellwether_reporting::usable_memory());
         let folder = self.throwaway.then(|| TempDir::with_prefix("bellwether-test-"));
         let folder = folder.transpose().context("cannot create a temporary directory")?;
         self.settings.throwaway = folder.as_ref().map(|folder| folder.path().to_owned());

@@ -29,7 +29,7 @@ pub(super) enum Source {
     Own {
         feeds: OwnFeeds,
         /// Counts the messages behind those that were read.
-        counting: Option<OwnFeeds>,
+        counting: Option<Box<OwnFeeds>>,
     },
     Stream(Box<GroupStream>),
 }
@@ -167,7 +167,7 @@ impl Source {
     pub(super) async fn count(self, group: &Group) -> (Self, bool) {
         match self {
             Self::Own { feeds, counting } => {
-                let mut counting = counting.unwrap_or_else(|| feeds.again());
+                let mut counting = counting.map_or_else(|| feeds.again(), |counting| *counting);
                 let (next, matching) = group.next_match(counting.next());
                 counting.skip_to(next);
                 let (counting, read) = counting.read(matching.min(COUNTED_MESSAGES)).await;
@@ -177,7 +177,7 @@ impl Source {
                         group.lock().dispatcher.count_ahead(envelopes);
                     }
                 }
-                let counting = Some(counting);
+                let counting = Some(Box::new(counting));
                 (Self::Own { feeds, counting }, parts.is_empty())
             }
             Self::Stream(mut stream) => {

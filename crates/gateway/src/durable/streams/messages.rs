@@ -13,7 +13,7 @@ use bellwether::streams::{
 use bellwether::{Node, Pattern, ReadRoom, Reservation};
 use bellwether_access::{Caller, Permit};
 use bellwether_delivery::{
-    Changes, PAGE_BYTES, Reason, Refusal, keeps_page, max_payload_bytes, may_receive_all, may_receive_stored,
+    Changes, PAGE_BYTES, Place, Reason, Refusal, keeps_page, max_payload_bytes, may_receive_all, may_receive_stored,
     write_message,
 };
 use bellwether_message::json::JsonWriter;
@@ -240,12 +240,12 @@ async fn next(mut reader: StreamReader, node: Node) -> Read {
 async fn reserve_read(node: &Node, refused: Option<ReadRoom>) -> (usize, ReadRoom) {
     let (pool, message_bytes) = (&node.internals().client_memory().output, max_payload_bytes(node));
     if let Some(mut room) = refused {
-        room.wait_for_large().await;
+        room.end_trial().await;
         return (1, room);
     }
     match ReadRoom::for_speed(pool, PAGE_BYTES + message_bytes) {
         Some(room) => (MAX_PAGE, room),
-        None => (1, pool.reserve_read(message_bytes).await),
+        None => (1, ReadRoom::reserve(pool, message_bytes, Place::current().pace()).await),
     }
 }
 
@@ -314,7 +314,7 @@ impl Items for Following {
 
     fn begin(&mut self, out: &mut Output) {
         #[derive(Serialize)]
-        struct Place<'a> {
+        struct Position<'a> {
             stream: &'a str,
             after: u64,
             #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -324,7 +324,7 @@ impl Items for Following {
         self.is_cut_off = self.finds_cut();
         let (stream, after, cut_off) = (self.info.name.as_str(), self.after, self.is_cut_off);
         out.format
-            .notice("following", Place { stream, after, cut_off }, None, out.chunk.tail());
+            .notice("following", Position { stream, after, cut_off }, None, out.chunk.tail());
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {

@@ -156,7 +156,7 @@ async fn exchange(api: &Api, token: &str, lines: Option<&[u8]>) -> Response {
     let (before, parts) = (pool.used(), share_equal(&answer).into_iter());
     // Another node has sent this answer without asking for memory, and cannot send it again.
     let is_relayed = holder_of(node, token).is_some();
-    if is_relayed && !pool.admits(Need::SMALL) && pool.used() > before + 2 * SMALL_BYTES {
+    if is_relayed && !pool.admits(Need::READ) && pool.used() > before + 2 * SMALL_BYTES {
         node.internals().client_memory().closed.add(1);
         return response(ended(Ended { code: None }));
     }

@@ -8,6 +8,7 @@ use bellwether::{Reservation, SMALL_BYTES};
 use bellwether_delivery::{Carrier, Inserted, Message, Place, ReadError};
 use bellwether_lock::Mutex;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// Messages of the client that wait to be handled. When full, its requests wait.
 const INBOX_MESSAGES: usize = 16;
@@ -19,6 +20,9 @@ pub(crate) struct PolledSocket {
     outgoing: Arc<Outgoing>,
     /// Counts the messages that wait for the client.
     reserved: Option<Reservation>,
+    /// Since when the client has had messages to take, and their bytes. Its requests come on other connections, so only this
+    /// shows its pace.
+    offered: Option<(Instant, usize)>,
 }
 
 /// The client's end, used by its requests. When it is dropped, the socket ends.
@@ -66,6 +70,7 @@ impl PolledSocket {
                 inbox,
                 outgoing,
                 reserved: None,
+                offered: None,
             },
             client,
         )
@@ -150,6 +155,10 @@ impl Carrier for PolledSocket {
     }
 
     fn push(&mut self, message: Message, inserted: Inserted) {
+        if let Message::Text(text) = &message {
+            let (_, bytes) = self.offered.get_or_insert_with(|| (Instant::now(), 0));
+            *bytes += text.len() + inserted.as_ref().map_or(0, |(_, payload)| payload.len());
+        }
         self.outgoing.change(|waiting| match message {
             Message::Text(text) => waiting.messages.push((text, inserted)),
             Message::Close(close) => {
@@ -166,6 +175,9 @@ impl Carrier for PolledSocket {
         reserved.set(waiting.messages.iter().map(|(text, _)| text.capacity()).sum());
         place.on_offered(waiting.messages.is_empty() || waiting.is_reading);
         if waiting.messages.is_empty() && !waiting.is_reading {
+            if let Some((since, bytes)) = self.offered.take() {
+                place.on_taken(bytes, since.elapsed());
+            }
             return Poll::Ready(Ok(()));
         }
         waiting.node = Some(context.waker().clone());

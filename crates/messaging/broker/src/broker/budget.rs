@@ -112,24 +112,24 @@ impl Exchange {
 
 /// Takes unread messages from clients until that `is_enough`. Returns the number of deliveries lost.
 ///
-/// Clients that share a buffer lose together. So each round takes only from those that have stalled at least half as long as the
-/// first.
+/// Clients that share a buffer lose together. So each round takes only from those whose messages were unread at least half as
+/// long as the oldest.
 #[cold]
 fn shed(state: &State, is_enough: impl Fn() -> bool) -> u64 {
-    let (mut lost, mut stalled_for) = (0, u64::MAX);
-    while stalled_for > 0 && !is_enough() {
-        let of_group = |group| Some((PatternGroup::lock(group).ring.longest_stall()?, group));
+    let (mut lost, mut unread_for) = (0, u64::MAX);
+    while unread_for > 0 && !is_enough() {
+        let of_group = |group| Some((PatternGroup::lock(group).ring.longest_unread()?, group));
         let mut behind = Vec::from_iter(state.all_groups().map(Arc::as_ref).filter_map(of_group));
         // Ties are decided in the same way in each run.
-        behind.sort_unstable_by_key(|(stall, group)| (Reverse(*stall), group.order()));
-        stalled_for = behind
+        behind.sort_unstable_by_key(|(unread, group)| (Reverse(*unread), group.order()));
+        unread_for = behind
             .first()
-            .map_or(0, |((longest, _), _)| stalled_for.min(*longest) / 2);
+            .map_or(0, |((longest, _), _)| unread_for.min(*longest) / 2);
         for ((longest, _), group) in behind {
-            if longest < stalled_for || is_enough() {
+            if longest < unread_for || is_enough() {
                 break;
             }
-            lost += group.lock().ring.shed(stalled_for);
+            lost += group.lock().ring.shed(unread_for);
         }
     }
     lost

@@ -86,16 +86,16 @@ impl Ring {
         }
     }
 
-    /// How long the client that has stalled longest has left its items unread, and the bytes of the ring.
-    pub(crate) fn longest_stall(&self) -> Option<(u64, usize)> {
+    /// The longest time for which a client has left its items unread, and the bytes of the ring.
+    pub(crate) fn longest_unread(&self) -> Option<(u64, usize)> {
         let now = (!self.held.items.is_empty()).then(|| self.now())?;
         let behind = (self.cursors.iter().flatten()).filter(|cursor| cursor.position < self.end());
-        let longest = behind.filter_map(|cursor| self.stall_of(cursor, now)).max()?;
+        let longest = behind.filter_map(|cursor| self.unread_time(cursor, now)).max()?;
         Some((longest, self.held.bytes))
     }
 
     /// How long a client has left its next item unread although the node would have served it. `None` for other readers.
-    fn stall_of(&self, cursor: &Cursor, now: u64) -> Option<u64> {
+    fn unread_time(&self, cursor: &Cursor, now: u64) -> Option<u64> {
         let pieces = cursor.is_of_client().then_some(&self.held.counted.pieces)?;
         let of_next = pieces.partition_point(|piece| piece.from <= cursor.position);
         let came_at = of_next.checked_sub(1).map_or(0, |index| pieces[index].came_at);
@@ -103,10 +103,10 @@ impl Ring {
         Some(until.saturating_sub(cursor.unread_since.max(came_at)))
     }
 
-    /// Drops the items that only clients need which have stalled for at least this long. Returns the number of deliveries lost.
-    pub(crate) fn shed(&mut self, stalled_for: u64) -> u64 {
+    /// Drops the items that only those clients need which have left them unread this long. Returns the number of deliveries lost.
+    pub(crate) fn shed(&mut self, unread_for: u64) -> u64 {
         let now = self.now();
-        let is_spared = |cursor: &&Cursor| !cursor.has_ended && self.stall_of(cursor, now) < Some(stalled_for);
+        let is_spared = |cursor: &&Cursor| !cursor.has_ended && self.unread_time(cursor, now) < Some(unread_for);
         let spared = self.cursors.iter().flatten().filter(is_spared);
         let keep_from = spared.map(|cursor| cursor.position).min().unwrap_or(u64::MAX);
         let mut lost = 0;

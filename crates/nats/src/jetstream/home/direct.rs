@@ -96,7 +96,7 @@ impl Call {
             return response.ok_or(ApiError::MESSAGE_NOT_FOUND);
         }
         // Messages that were sent cannot be dropped and read again.
-        room.wait_for_large().await;
+        room.end_trial().await;
         let or = |given: usize, default: usize| if given == 0 { default } else { given };
         let mut batch = Batch {
             call: self,

@@ -149,7 +149,7 @@ impl Source {
     /// Room for the next read, and the number of messages that fit.
     async fn room(&self, refused: Option<Room>) -> (usize, Room) {
         if let Some(mut room) = refused {
-            room.wait_for_large().await;
+            room.end_trial().await;
             return (1, room);
         }
         let for_page = self.outbox.room_for_page();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_broker::{Broker, MemoryPool, Need, Reservation, SMALL_BYTES};
+use bellwether_broker::{Broker, MemoryPool, Need, Pace, Reservation, SMALL_BYTES};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// What a replay reserves while it reads this node's feed, and while it waits for peers, whose answers count as they arrive.
@@ -22,8 +22,8 @@ pub(super) struct ReplayMemory<'a> {
     for_reading: usize,
     /// Size of the large message for which it has taken memory, until it passes that on.
     granted: usize,
-    /// Bytes that the client has taken, and how long the replay has waited for that.
-    pace: (u64, Duration),
+    /// That of the connection at first. A replay also waits for credit, which the connection does not see.
+    pace: Pace,
     /// Bytes that its connection has taken last. The client may not have them yet.
     in_output: usize,
     /// False while the replay holds much that it cannot drop.
@@ -40,7 +40,7 @@ impl<'a> ReplayMemory<'a> {
             turn: None,
             for_reading: 0,
             granted: 0,
-            pace: Default::default(),
+            pace: broker.pace(),
             in_output: 0,
             may_wait: true,
         }
@@ -53,7 +53,7 @@ impl<'a> ReplayMemory<'a> {
     /// The need for a message in each pool. That of a user cannot be overdrawn.
     fn needs(&self, bytes: usize) -> impl Iterator<Item = Need> + use<> {
         let is_user = self.broker.user().is_some();
-        (is_user.then_some(Need::LARGE).into_iter()).chain([Need::at_pace(bytes, is_user, self.pace)])
+        (is_user.then_some(Need::STRICT).into_iter()).chain([Need::of(bytes, is_user, self.pace)])
     }
 
     /// Another reservation in the pool of the node.
@@ -74,9 +74,9 @@ impl<'a> ReplayMemory<'a> {
 
     /// Notes that the connection has taken these bytes after this wait.
     pub(super) fn on_taken(&mut self, bytes: usize, waited: Duration) {
-        self.pace.1 += waited;
+        self.pace.on_waited(waited);
         if bytes > 0 {
-            self.pace.0 += std::mem::replace(&mut self.in_output, bytes) as u64;
+            self.pace.on_taken(std::mem::replace(&mut self.in_output, bytes));
         }
     }
 

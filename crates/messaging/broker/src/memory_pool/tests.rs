@@ -1,0 +1,143 @@
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use super::*;
+
+const MIB: usize = 1 << 20;
+
+fn pool() -> Arc<MemoryPool> {
+    pool_of(100)
+}
+
+fn pool_of(bytes: usize) -> Arc<MemoryPool> {
+    let pool = Arc::<MemoryPool>::default();
+    pool.set_size(bytes);
+    pool
+}
+
+fn poll<T>(future: &mut Pin<Box<impl Future<Output = T>>>) -> Poll<T> {
+    future.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+}
+
+#[test]
+fn waiters_are_served_in_order_whether_or_not_they_are_polled() {
+    let pool = pool();
+    let (mut first, _second) = (pool.count(500), pool.count(50));
+    assert_eq!(pool.used(), 100, "one holder counts for half");
+    let [mut gone, mut idle, mut next, mut last] = [10, 20, 30, 1].map(|bytes| Box::pin(pool.reserve(bytes)));
+    for waiter in [&mut gone, &mut idle, &mut next, &mut last] {
+        assert!(poll(waiter).is_pending());
+    }
+    assert!(pool.has_waiters());
+    drop(gone);
+    first.set(10);
+    let granted = poll(&mut next);
+    assert!(granted.is_ready() && poll(&mut last).is_pending());
+    assert_eq!(pool.used(), 110);
+    drop(idle);
+    assert!(poll(&mut last).is_ready() && !pool.has_waiters());
+}
+
+#[test]
+fn users_leave_an_eighth_and_wait_behind_others() {
+    let pool = pool_of(100 * MIB);
+    let mut first = pool.count(50 * MIB);
+    let _second = pool.count(38 * MIB);
+    let mut user = Box::pin(pool.reserve_for(MIB, Need::of(MIB, true, Pace::default())));
+    assert!(poll(&mut user).is_pending());
+    let passing = poll(&mut Box::pin(pool.reserve(12 * MIB)));
+    let mut later = Box::pin(pool.reserve(20 * MIB));
+    assert!(passing.is_ready() && poll(&mut later).is_pending());
+    first.set(30 * MIB);
+    let granted = poll(&mut later);
+    assert!(granted.is_ready() && poll(&mut user).is_pending());
+    drop(granted);
+    assert!(poll(&mut user).is_ready());
+}
+
+#[test]
+fn memory_for_speed_leaves_a_quarter_to_those_that_need_it() {
+    let pool = pool();
+    let mut greedy = pool.count(0);
+    assert!(greedy.try_grow_to(74) && !greedy.try_grow_to(75) && greedy.try_grow_to(10));
+    assert!(poll(&mut Box::pin(pool.reserve(50))).is_ready());
+    greedy.set(70);
+    assert_eq!(pool.used(), 70);
+}
+
+#[test]
+fn holders_that_each_take_what_is_spare_leave_the_pool_ample() {
+    let pool = Arc::<MemoryPool>::default();
+    pool.set_size(1 << 20);
+    let holders = Vec::from_iter((0..10_000).map(|_| pool.count(pool.spare())));
+    assert!(pool.is_ample() && holders[0].bytes == 48 * 1024);
+}
+
+#[test]
+fn the_reserve_goes_to_the_smallest_message_and_among_equals_to_the_newest() {
+    let pool = pool_of(8 * MIB);
+    let ask = |bytes| Box::pin(pool.reserve_for(bytes, Need::of(bytes, false, Pace::default())));
+    let mut held = Vec::new();
+    while pool.admits(Need::READ) {
+        held.push(pool.count(10_000));
+    }
+    assert!(pool.used() < 16 * MIB + 10_000);
+    let mut waiting = [200_000, 200_000, 20_000, 200_000].map(|bytes| Some(ask(bytes)));
+    assert!(waiting.iter_mut().flatten().all(|waiter| poll(waiter).is_pending()));
+    let mut served = Vec::new();
+    while held.pop().is_some() {
+        for (nth, waiter) in waiting.iter_mut().enumerate() {
+            if let Some(Poll::Ready(reserved)) = waiter.as_mut().map(poll) {
+                *waiter = None;
+                served.push((nth, reserved));
+            }
+        }
+    }
+    assert_eq!(Vec::from_iter(served.iter().map(|(nth, _)| *nth)), [2, 3, 1, 0]);
+}
+
+#[test]
+fn a_large_message_that_waits_holds_up_no_smaller_one_of_a_lower_rank() {
+    let pool = pool_of(8 * MIB);
+    let mut prompt = Pace::default();
+    prompt.on_taken(100 * MIB);
+    let _large = [4 * MIB, 4 * MIB, 2 * MIB].map(|bytes| pool.count(bytes));
+    let mut others = Vec::from_iter((0..30).map(|_| pool.count(200_000)));
+    let mut large = Box::pin(pool.reserve_for(MIB, Need::of(MIB, false, prompt)));
+    let mut smaller = Box::pin(pool.reserve_for(200_000, Need::of(200_000, false, Pace::default())));
+    assert!(poll(&mut large).is_pending() && poll(&mut smaller).is_pending());
+    others.clear();
+    assert!(poll(&mut large).is_pending() && poll(&mut smaller).is_ready());
+}
+
+#[test]
+fn waiters_that_give_up_behind_one_that_stays_take_no_memory() {
+    let pool = pool();
+    let _held = [50; 2].map(|bytes| pool.count(bytes));
+    let mut first = Box::pin(pool.reserve(1));
+    assert!(poll(&mut first).is_pending());
+    let mut last = None;
+    for _ in 0..1_000 {
+        let mut next = Box::pin(pool.reserve(1));
+        assert!(poll(&mut next).is_pending());
+        last.replace(next);
+    }
+    assert!(pool.queues.lock()[0].waiters.len() < 16);
+}
+
+#[test]
+fn at_a_full_pool_a_read_keeps_no_large_result_until_it_has_waited() {
+    let pool = pool_of(8 * MIB);
+    let held = [4 * MIB; 2].map(|bytes| pool.count(bytes));
+    let Poll::Ready(mut room) = poll(&mut Box::pin(ReadRoom::reserve(&pool, MIB, Pace::default()))) else {
+        panic!("a read waits")
+    };
+    assert!(room.keeps(LARGE_BYTES) && !room.keeps(LARGE_BYTES + 1));
+    let mut waiting = Box::pin(room.end_trial());
+    assert!(poll(&mut waiting).is_pending() && pool.used() == 8 * MIB);
+    drop(held);
+    assert!(poll(&mut waiting).is_ready());
+    drop(waiting);
+    let _others = [4 * MIB; 2].map(|bytes| pool.count(bytes));
+    assert!(room.keeps(LARGE_BYTES + 1));
+}
