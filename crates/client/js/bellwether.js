@@ -156,6 +156,13 @@ export class Bellwether extends Emitter {
     on('pageshow', (event) => event.persisted && this.#start());
     on('online', () => this.#line || this.#start());
     for (const name of ['offline', 'online', 'resume']) on(name, () => this.#lines.forEach((line) => line.probe()));
+    // Safari and Firefox have no `resume`. A phone may have dropped the socket of a hidden page, without a `close` event.
+    on('visibilitychange', () => {
+      // A hidden page may be suspended before it has read the pong.
+      if (document.hidden) this.#lines.forEach((line) => line.endProbe());
+      else if (this.#lines.size) this.#lines.forEach((line) => line.probe());
+      else this.#start();
+    });
   }
 
   /** Opens a line whenever the last line is lost, or its token is due for renewal. @param {AbortSignal} stopped */
@@ -576,6 +583,7 @@ class Line {
   /** @type {Promise<'greeted' | 'closed' | 'silent'>} */ opening = new Promise((resolve) => (this.#settle = resolve));
   #socket;
   #timer;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */ #probeTimer;
   #onClose;
 
   /** @param {string} url @param {Token} token @param {number} pingMs @param {(frame: Frame) => void} onFrame @param {() => void} onClose */
@@ -589,6 +597,7 @@ class Line {
     this.#socket.onmessage = ({ data }) => {
       if (this.isClosed) return;
       unanswered = 0;
+      this.endProbe();
       const frame = JSON.parse(data);
       this.hello ??= frame;
       this.#settle('greeted');
@@ -600,9 +609,13 @@ class Line {
   }
 
   probe() {
-    const timer = setTimeout(() => this.close('silent'), PROBE_MS);
-    this.#socket.addEventListener('message', () => clearTimeout(timer), { once: true });
+    this.#probeTimer ??= setTimeout(() => this.close('silent'), PROBE_MS * this.patience);
     this.send({ op: 'ping' });
+  }
+
+  endProbe() {
+    clearTimeout(this.#probeTimer);
+    this.#probeTimer = undefined;
   }
 
   /** @param {Frame | string} frame */
@@ -616,6 +629,7 @@ class Line {
     this.isClosed = true;
     if (outcome === 'silent') this.patience *= 4;
     clearInterval(this.#timer);
+    this.endProbe();
     this.#socket.close();
     this.#settle(outcome);
     this.due.abort();

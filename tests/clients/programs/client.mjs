@@ -190,6 +190,39 @@ const stories = {
     sockets.forEach((socket) => socket.resume());
   },
 
+  async 'a return to the page keeps a healthy socket, and replaces a lost one'() {
+    // Like Safari and Firefox, this page gets no `resume`. No regular ping comes in time to notice anything.
+    const page = Object.assign(new EventTarget(), { hidden: false });
+    Object.assign(globalThis, { document: page, addEventListener: page.addEventListener.bind(page) });
+    const setHidden = (hidden) => Object.assign(page, { hidden }).dispatchEvent(new Event('visibilitychange'));
+    const switchTabs = () => [true, false].forEach(setHidden);
+    const router = await startRouter();
+    const chat = await follow(connect('ann', ['chat'], { addresses: router.url, pingMs: 600_000 }), 'chat');
+
+    switchTabs();
+    await until(() => sockets[0].received.some(({ op }) => op === 'pong'));
+    // The visitor leaves again, and the page is suspended before it has read the next pong.
+    sockets[0].pause();
+    switchTabs();
+    setHidden(true);
+    await publish('chat', 'suspended');
+    // Longer than the client waits for a pong.
+    await new Promise((resolve) => setTimeout(resolve, 3500));
+    sockets[0].resume();
+    setHidden(false);
+    await until(() => chat.got.message.length > 0);
+    assert.deepEqual(sockets.map(({ readyState }) => readyState), [WebSocket.OPEN]);
+
+    setHidden(true);
+    router.forget();
+    await publish('chat', 'lost');
+    setHidden(false);
+    await until(() => assert.deepEqual([chat.payloads(), chat.got.gap], [['suspended', 'lost'], []]));
+    router.reset();
+    delete globalThis.document;
+    delete globalThis.addEventListener;
+  },
+
   async 'nothing of a user is sent with the token of the next user'() {
     let name = 'ann';
     async function getToken() {
