@@ -10,7 +10,8 @@
 //!   client. [`append()`] adds messages to a stream.
 //! - **Subscribing.** A client names the start of its stream ([`Beginning`]). [`ClientSubscription`] tracks each
 //!   delivery, and provides an opaque [`ResumeToken`], with which a later stream continues at that point: nothing is
-//!   lost and nothing is repeated. A [`ReadySet`] holds all subscriptions of one client. [`notice()`] is the JSON of
+//!   lost and nothing is repeated. A [`ReadySet`] holds all subscriptions of one client. Its
+//!   [`QueueMembers`] get no turns while it is stalled. [`notice()`] is the JSON of
 //!   gaps and other deliveries that are not messages. With a [`PresenceRequest`], a subscription also enters or watches a room.
 //! - **Working.** A [`ClientWorker`] takes jobs of a work group for a client.
 //! - **Defining.** [`may_define`] has the rights for everything that has a name and selects messages.
@@ -23,6 +24,7 @@ mod handover;
 mod log_throttle;
 mod output;
 mod place;
+mod queue_members;
 mod session_watch;
 pub mod sockets;
 mod stall;
@@ -93,6 +95,7 @@ pub use self::publication::{
 };
 pub use self::publish_options::{OptionText, PublishOptions};
 pub use self::publish_receipt::PublishReceipt;
+pub use self::queue_members::QueueMembers;
 pub use self::ready_set::ReadySet;
 pub use self::redefining::{Selecting, may_define};
 pub use self::refusal::{Reason, Refusal};

@@ -15,6 +15,7 @@ use bellwether_lock::Mutex;
 use tokio::time::Instant;
 
 use self::waiting::Wait;
+use crate::queue_members::QueueMembers;
 use crate::stall::Stall;
 
 /// With 10,000 idle clients, a tick has some 170 heartbeats, which take about 2 ms.
@@ -46,6 +47,8 @@ pub struct Place {
     is_waiting: AtomicBool,
     /// When its node has started.
     ticks_from: Option<Instant>,
+    /// Its subscriptions in queue groups. They are stalled while the connection is.
+    pub queue_members: QueueMembers,
 }
 
 impl Place {
@@ -85,9 +88,12 @@ impl Place {
                 this.pace.lock().on_waited(time);
             }
             if !is_blocked {
+                this.queue_members.set_stalled(false);
                 return Poll::Pending;
             }
-            ready!(stall.poll(this.unsent.load(Relaxed), || this.pool().is_short(), context));
+            let must_go = stall.poll(this.unsent.load(Relaxed), || this.pool().is_short(), context);
+            this.queue_members.set_stalled(stall.is_stalled());
+            ready!(must_go);
             this.memory.closed.add(1);
             this.give_up();
             Poll::Ready(())

@@ -103,6 +103,8 @@ pub use self::node::{Node, StartError};
 pub use bellwether_message::views::LiveReport;
 
 #[doc(hidden)]
+pub use bellwether_broker::QueueMember;
+#[doc(hidden)]
 pub use bellwether_broker::{
     ClientMemory, ClientTask, MemoryPool, Need, Pace, ReadRoom, Reservation, SMALL_BYTES, UserShare,
 };

@@ -16,6 +16,7 @@ mod many_subjects;
 mod nowhere;
 mod origins;
 mod paces;
+mod queue_members;
 mod redefining;
 mod retrying;
 mod senders;

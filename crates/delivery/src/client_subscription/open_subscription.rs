@@ -18,6 +18,7 @@ use crate::beginning::Beginning;
 use crate::changes::Changes;
 use crate::client_presence::ClientPresence;
 use crate::place::Place;
+use crate::queue_members::QueueMembers;
 use crate::refusal::{Reason, Refusal};
 use crate::stall::Stall;
 use crate::user_share::{hold_patterns, share_of, too_many_patterns, wait_to_subscribe};
@@ -48,8 +49,10 @@ pub(super) struct OpenSubscription {
     last_report: Subscribed,
     /// A subscription was disconnected for reading too slowly. To continue without it would hide a loss.
     is_disconnected: bool,
-    /// Runs while a replay waits for credit.
+    /// Runs while a replay or a member of a queue group waits for credit.
     stall: Stall,
+    /// Set if it is in a queue group. Stalled while the client withholds credit; a full socket is noticed by the [`Place`].
+    queue_members: Option<Box<QueueMembers>>,
     /// Set for a user: what all its replays hold.
     memory_of_user: Option<Arc<MemoryPool>>,
     _permits: Vec<Permit>,
@@ -120,6 +123,11 @@ impl OpenSubscription {
                 subscribed => subscriptions.push(subscribed?),
             }
         }
+        let queue_members = has_queue.then(Box::<QueueMembers>::default);
+        if let Some(with_this_credit) = &queue_members {
+            with_this_credit.add(&subscriptions);
+            Place::current().queue_members.add(&subscriptions);
+        }
         // Before the report, so that no change in between is missed.
         let reach = Changes::new(node.internals().watch_reach());
         let subscribed = Subscribed::now(node, filter.scope, &subscriptions, false);
@@ -138,6 +146,7 @@ impl OpenSubscription {
             last_report: subscribed.clone(),
             is_disconnected: false,
             stall: Stall::default(),
+            queue_members,
             memory_of_user: user.map(|user| user.replay_memory),
             _permits: permits,
             _patterns_of_user: patterns_of_user,
@@ -225,6 +234,9 @@ impl OpenSubscription {
         } else {
             self.poll_stalled(context).map(|()| None)
         };
+        if let Some(members) = &self.queue_members {
+            members.set_stalled(self.stall.is_stalled());
+        }
         let Poll::Ready(delivery) = polled else {
             if self.has_new_reach(context) {
                 return Poll::Ready(SubscriptionEvent::Live(self.last_report.clone()));
@@ -252,7 +264,11 @@ impl OpenSubscription {
     fn poll_stalled(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut replays = self.subscriptions.iter().filter_map(Subscription::replay_holds_memory);
         if replays.clone().next().is_none() {
-            self.stall.end();
+            if self.queue_members.is_some() {
+                self.stall.watch(context);
+            } else {
+                self.stall.end();
+            }
             return Poll::Pending;
         }
         let (memory, holds_memory) = (self.node.internals().client_memory(), replays.any(|holds| holds));

@@ -43,7 +43,7 @@ struct Held {
 pub struct QueueSize {
     /// The pattern of the queue group.
     pub entry: InterestEntry,
-    /// At least 1.
+    /// Stalled members do not count, so it may be 0.
     pub members: u32,
 }
 
@@ -210,7 +210,7 @@ impl Interest {
         let Some(held) = self.entries[instance.index()].get_mut(pattern) else {
             return;
         };
-        let members = u32::try_from(members.max(1)).unwrap_or(u32::MAX);
+        let members = u32::try_from(members).unwrap_or(u32::MAX);
         if self.resized.get(&held.resize).map_or(1, |size| size.members) == members {
             return;
         }

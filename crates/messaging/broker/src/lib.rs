@@ -14,6 +14,7 @@ mod interest;
 mod on_the_way;
 mod pattern_group;
 mod queue_group;
+mod queue_member;
 mod ring;
 mod subscription;
 mod tap_buffer;
@@ -57,6 +58,7 @@ pub use self::memory_pool::{MemoryPool, Need, Pace, ReadRoom, Reservation, SMALL
 pub use self::observer::{PublishObserver, PublishSpan};
 pub use self::published_keys::KEY_WINDOW;
 pub use self::queue_group::{Dropped, Presence};
+pub use self::queue_member::QueueMember;
 pub use self::routes::TopicCount;
 pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule, Share};
 pub use self::settings::{InstanceSettings, Overflow, Storage};

@@ -40,6 +40,8 @@ pub(crate) struct Inner {
     is_filling: bool,
     /// For how many more messages this member of a queue group may be chosen. `None`: for any number.
     may_take: Option<u64>,
+    /// Number of [handles](crate::QueueMember) that say that this member of a queue group is stalled.
+    pub(crate) stalls: u8,
     /// `None` if the group does not catch up.
     pub(crate) catch_ups: Option<Box<CatchUps>>,
     /// False for a member of a queue group: nothing is fetched for it, so nothing has to wait.
@@ -58,6 +60,7 @@ impl PatternGroup {
                 live_from: Vec::new(),
                 is_filling: false,
                 may_take: None,
+                stalls: 0,
                 catch_ups: None,
                 holds_back,
             }),

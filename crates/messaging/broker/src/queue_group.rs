@@ -4,8 +4,11 @@
 //! has any, otherwise a peer in turn, once for each member there. The choice of a peer is kept beside the backlog until
 //! the peer's link reaches the message. The peer then chooses among its own subscriptions.
 //!
-//! A relay is in a queue group for the members in another zone. While it has none of its own, it also joins the group's
+//! A relay is in a queue group for the members in another zone. While it passes the messages on to them, it also joins the group's
 //! [marker](marker_of), and origins choose it only if no other peer has a member.
+//!
+//! A [stalled](crate::QueueMember) member is passed over while any other member reads, however far away. Peers and readers of
+//! taps say when all their members are stalled. If no member reads, the choice is made among the stalled members.
 //!
 //! A peer that is down or has no link keeps its seat while it is a member. It is chosen only if no other member is
 //! present, and gets these messages on its next link.
@@ -104,7 +107,7 @@ impl SeatedLink {
 #[derive(Debug)]
 struct Seat {
     link: Arc<SeatedLink>,
-    /// Number of members at the peer; 1 unless the peer says otherwise.
+    /// Number of members at the peer that are not stalled; 1 unless the peer says otherwise.
     members: u32,
     /// The last message for which it was chosen, and the last one that was reported as dropped.
     chosen: u64,
@@ -116,8 +119,10 @@ struct Seat {
 /// One queue group, as one node knows it.
 #[derive(Debug, Default)]
 pub(crate) struct QueueGroup {
-    /// The group's subscriptions on this node, each in a [`PatternGroup`] of its own.
+    /// The group's subscriptions on this node, each in a [`PatternGroup`] of its own. The stalled workers come last.
     workers: Vec<Arc<PatternGroup>>,
+    /// Number of workers that are not stalled.
+    reading: usize,
     /// The seats of the peers that can be reached.
     seats: Vec<Seat>,
     /// The seats of the peers that are down, or whose link is lost.
@@ -147,11 +152,13 @@ pub(crate) fn marker_of(group: &Pattern) -> Option<Pattern> {
     Pattern::new(&format!("$queue:{digest:016x}:$bw:elsewhere")).ok()
 }
 
-/// Chooses the receiver of the message `seq` of this node's own feed. `None` if it goes to a tap.
+/// Chooses the receiver of the message `seq` of this node's own feed. `None` if it goes to a tap. `has_reading_tap` is only
+/// asked if no worker and no peer reads.
 pub(crate) fn choose<'a>(
     groups: &'a mut HashMap<Pattern, QueueGroup>,
     pattern: &Pattern,
     is_in_zone: bool,
+    has_reading_tap: impl FnOnce() -> bool,
     seq: u64,
 ) -> Option<Chosen<'a>> {
     let marker = is_in_zone.then(|| groups.get(pattern)?.marker.clone()).flatten();
@@ -159,7 +166,7 @@ pub(crate) fn choose<'a>(
         Some(marker) => groups.get_disjoint_mut([pattern, &marker]).into(),
         None => (groups.get_mut(pattern), None),
     };
-    group?.choose(marked.map_or(&[], |marked| &marked.seats), seq)
+    group?.choose(marked.map_or(&[], |marked| &marked.seats), has_reading_tap, seq)
 }
 
 /// Receiver of a message.
@@ -179,11 +186,36 @@ impl QueueGroup {
     }
 
     pub(crate) fn add_worker(&mut self, worker: Arc<PatternGroup>) {
-        self.workers.push(worker);
+        self.workers.insert(self.reading, worker);
+        self.reading += 1;
     }
 
     pub(crate) fn remove_worker(&mut self, worker: &Arc<PatternGroup>) {
-        self.workers.retain(|known| !Arc::ptr_eq(known, worker));
+        self.take_worker(worker);
+    }
+
+    /// Moves a worker among the stalled workers, or back. Does nothing if it has left the group.
+    pub(crate) fn set_stalled(&mut self, worker: &Arc<PatternGroup>, is_stalled: bool) {
+        match self.take_worker(worker) {
+            Some(worker) if is_stalled => self.workers.push(worker),
+            Some(worker) => self.add_worker(worker),
+            None => {}
+        }
+    }
+
+    fn take_worker(&mut self, worker: &Arc<PatternGroup>) -> Option<Arc<PatternGroup>> {
+        let index = self.workers.iter().position(|known| Arc::ptr_eq(known, worker))?;
+        self.reading -= usize::from(index < self.reading);
+        Some(self.workers.remove(index))
+    }
+
+    /// Number of workers that are not stalled; 0 if none of them receives the sources of this scope.
+    pub(crate) fn reading_workers(&self, sources: Scope) -> usize {
+        let mut reading = self.workers.iter().take(self.reading);
+        match reading.any(|worker| worker.receives(sources)) {
+            true => self.reading,
+            false => 0,
+        }
     }
 
     pub(crate) fn workers(&self) -> &[Arc<PatternGroup>] {
@@ -313,53 +345,75 @@ impl QueueGroup {
     }
 
     /// `elsewhere` are the seats whose members are all in other zones.
-    fn choose(&mut self, elsewhere: &[Seat], seq: u64) -> Option<Chosen<'_>> {
-        if !self.workers.is_empty() {
+    fn choose(&mut self, elsewhere: &[Seat], has_reading_tap: impl FnOnce() -> bool, seq: u64) -> Option<Chosen<'_>> {
+        if self.reading > 0 {
             return self.choose_worker(Scope::Zone).map(Chosen::Local);
         }
+        if !self.seats.iter().any(Seat::reads) {
+            if self.taps > 0 && has_reading_tap() {
+                return None;
+            }
+            if !self.workers.is_empty() {
+                return self.choose_worker(Scope::Zone).map(Chosen::Local);
+            }
+        }
+        self.choose_peer(elsewhere, seq).map(Chosen::Peer)
+    }
+
+    /// Chooses the next seat in turn among the best seats: reading counts most, then being in this zone.
+    fn choose_peer(&mut self, elsewhere: &[Seat], seq: u64) -> Option<&Arc<Source>> {
         if self.left_in_turn == 0 {
-            (self.turn, self.left_in_turn) = (self.turn.wrapping_add(1), u32::MAX);
+            self.turn = self.turn.wrapping_add(1);
+            self.left_in_turn = u32::MAX;
         }
         let seats = match self.has_present_member() {
             true => &mut self.seats,
             false => &mut self.absent,
         };
+        let start = self.turn.checked_rem(seats.len())?;
         let is_near = |seat: &Seat| !elsewhere.iter().any(|marked| marked.is_of(&seat.link));
-        let near = match elsewhere {
-            [] => 0,
-            _ => seats.iter().filter(|seat| is_near(seat)).count(),
-        };
-        let seat = match (self.turn.checked_rem(near), self.turn.checked_rem(seats.len())?) {
-            (Some(index), _) => seats.iter_mut().filter(|seat| is_near(seat)).nth(index),
-            (None, index) => seats.get_mut(index),
-        }?;
+        let in_turn = || (start..seats.len()).chain(0..start);
+        let index = (in_turn().find(|index| seats[*index].reads() && is_near(&seats[*index])))
+            .or_else(|| in_turn().find(|index| seats[*index].reads()))
+            .or_else(|| in_turn().find(|index| is_near(&seats[*index])))
+            .unwrap_or(start);
+        if index != start {
+            // Otherwise this seat would get the turns of the seats that were passed over.
+            self.turn = index;
+            self.left_in_turn = u32::MAX;
+        }
+        let seat = seats.get_mut(index)?;
         seat.chosen = seq;
         self.left_in_turn = self.left_in_turn.min(seat.members).saturating_sub(1);
-        Some(Chosen::Peer(&seat.link.peer))
+        Some(&seat.link.peer)
     }
 
     /// Chooses one of this node's subscriptions that receive the sources of a scope: the next in turn, unless one of
-    /// those after it has fewer items queued.
+    /// those after it has fewer items queued. A stalled subscription is chosen only if all of them are stalled.
     pub(crate) fn choose_worker(&mut self, sources: Scope) -> Option<&Arc<PatternGroup>> {
-        let count = self.workers.len();
         self.turn = self.turn.wrapping_add(1);
-        let start = self.turn.checked_rem(count)?;
-        let receives = |index: &usize| self.workers.get(*index).is_some_and(|worker| worker.receives(sources));
-        let candidates = (0..count).map(|step| (start + step) % count);
-        let candidates = candidates.filter(receives).take(MAX_COMPARED_WORKERS);
-        let waiting = |index: &usize| {
-            self.workers
-                .get(*index)
-                .map_or(usize::MAX, |worker| worker.lock().ring.len())
-        };
-        let index = candidates.min_by_key(waiting)?;
-        self.workers.get(index)
+        let (reading, stalled) = self.workers.split_at(self.reading);
+        least_busy(reading, self.turn, sources).or_else(|| least_busy(stalled, self.turn, sources))
     }
+}
+
+/// The worker with the fewest queued items, of the next workers in turn that receive the sources of a scope.
+fn least_busy(workers: &[Arc<PatternGroup>], turn: usize, sources: Scope) -> Option<&Arc<PatternGroup>> {
+    let (before, from_turn) = workers.split_at(turn.checked_rem(workers.len())?);
+    let candidates = from_turn.iter().chain(before).filter(|worker| worker.receives(sources));
+    candidates
+        .take(MAX_COMPARED_WORKERS)
+        .min_by_key(|worker| worker.lock().ring.len())
 }
 
 impl Seat {
     fn is_of(&self, link: &Arc<SeatedLink>) -> bool {
         Arc::ptr_eq(&self.link, link)
+    }
+
+    /// Whether the peer has a member that is not stalled.
+    fn reads(&self) -> bool {
+        self.members > 0
     }
 
     fn is_lost(&self) -> bool {
@@ -441,7 +495,7 @@ mod tests {
     use crate::samples::source as peer;
 
     fn chosen(queue: &mut QueueGroup) -> Option<String> {
-        match queue.choose(&[], 1)? {
+        match queue.choose(&[], || false, 1)? {
             Chosen::Peer(peer) => Some(peer.node.to_string()),
             Chosen::Local(_) => Some("here".to_owned()),
         }
@@ -470,6 +524,19 @@ mod tests {
         for (members, expected) in [(3, "cccbcccb"), (1, "cbcbcbcb")] {
             queue.resize_seat(&c, members);
             assert_eq!(String::from_iter((0..8).filter_map(|_| chosen(&mut queue))), expected);
+        }
+    }
+
+    #[test]
+    fn a_peer_whose_members_are_stalled_is_chosen_only_if_no_peer_reads() {
+        let mut queue = QueueGroup::default();
+        let links = ["b", "c", "d"].map(|node| SeatedLink::new(peer(node)));
+        links.iter().for_each(|link| queue.add_seat(link));
+        for (sizes, expected) in [([0, 1, 1], "cccddd"), ([1, 0, 2], "bbdddd"), ([0, 0, 0], "bbccdd")] {
+            std::iter::zip(&links, sizes).for_each(|(link, members)| queue.resize_seat(link, members));
+            let mut six: Vec<_> = (0..6).filter_map(|_| chosen(&mut queue)).collect();
+            six.sort();
+            assert_eq!(six.concat(), expected);
         }
     }
 

@@ -13,6 +13,7 @@ use crate::broker::{Exchange, LastSeq};
 use crate::delivery::{Delivery, GapCause};
 use crate::gates::SourceSlot;
 use crate::pattern_group::PatternGroup;
+use crate::queue_member::QueueMember;
 use crate::ring::{CursorId, Read};
 
 /// Delivers the messages that match its patterns, in feed order, until it is dropped or the node stops.
@@ -148,6 +149,12 @@ impl Subscription {
             let messages = messages.saturating_sub(self.ready.len() as u64);
             self.exchange.limit_worker(&self.group, self.cursor, messages);
         }
+    }
+
+    /// Returns a new handle, if the subscription is a member of a queue group.
+    pub fn queue_member(&self) -> Option<QueueMember> {
+        let is_member = self.patterns().iter().any(|pattern| pattern.queue().is_some());
+        is_member.then(|| QueueMember::new(&self.exchange, &self.group))
     }
 
     /// Stops delivery and frees the buffer. The patterns remain part of the node's interest until the subscription is

@@ -82,7 +82,7 @@ pub struct QueueMembers {
     pub instance: u8,
     /// Its pattern.
     pub pattern: String,
-    /// The number of its subscriptions.
+    /// The number of its subscriptions that are not stalled. With 0, the peer is chosen only if no member reads.
     pub members: u32,
 }
 

@@ -36,6 +36,8 @@ enum ToSender<'a> {
     Credit(u64, bool),
     /// The reader needs the feed of this node and epoch from this seq on. Sent first, and only to a relay.
     Position(&'a str, u64, u64),
+    /// Whether all the reader's members are stalled, in the queue group that this version has added. At first they are not.
+    Stalled(u64, bool),
 }
 
 /// Marks that the sender sends. Most begin with the number of a feed, and are an item of the

@@ -73,6 +73,7 @@ impl Client {
             .iter()
             .map(|part| self.server.node.internals().became_live(part))
             .collect();
+        self.output.place().queue_members.add(&parts);
         let number = self.subscriptions.add(sid, (pattern, queue), parts, permit);
         self.confirmations.add(number, Box::pin(all(live)));
         if self.jetstream.is_some() || !self.server.definitions().register.is_empty() {

@@ -34,7 +34,10 @@ impl Broker {
             let (mut for_taps, scope) = (Vec::new(), state.scope_of(slot));
             for (index, pattern) in chosen {
                 let seq = batch.seq_at(*index);
+                let has_reading_tap = || state.taps.values().any(|tap| tap.reads(Some(slot), pattern));
                 let group = state.queue_groups.get_mut(pattern);
+                // Stalled workers are passed over for a member in another zone that reads.
+                let group = group.filter(|group| group.reading_workers(scope) > 0 || !has_reading_tap());
                 let worker = group.and_then(|group| group.choose_worker(scope));
                 // One that has just joined may not receive this source yet.
                 let worker = worker.filter(|worker| worker.lock().live_from(slot) <= seq);

@@ -217,6 +217,7 @@ impl Exchange {
                 &mut state.queue_groups,
                 pattern,
                 state.scopes.contains(&Scope::Zone),
+                || state.taps.values().any(|tap| tap.reads(None, pattern)),
                 seq,
             ) {
                 Some(Chosen::Local(worker)) => {

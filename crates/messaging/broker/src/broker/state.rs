@@ -346,17 +346,22 @@ impl State {
                 .map(|(_, dropped)| dropped);
             group
         });
-        let workers = group.workers().len();
         change(group);
-        for scope in self.scopes.iter().filter(|_| group.workers().len() != workers) {
-            self.interest
-                .lock(*scope)
-                .resize(self.instance, pattern, group.workers().len());
+        let has_reading_tap = |scope| self.taps.values().any(|tap| tap.has_reading_member(scope, pattern));
+        // Without a member here, the pattern is not in the interest, or is about to be removed.
+        let has_members = !group.workers().is_empty() || group.taps > 0;
+        for scope in self.scopes.iter().filter(|_| has_members) {
+            let members = match group.reading_workers(*scope) {
+                0 => usize::from(has_reading_tap(*scope)),
+                workers => workers,
+            };
+            self.interest.lock(*scope).resize(self.instance, pattern, members);
         }
         if group.marker.is_none() && self.scopes.contains(&Scope::Zone) {
             group.marker = marker_of(pattern);
         }
-        let is_elsewhere = group.taps > 0 && group.workers().is_empty();
+        let passes_over_workers = || group.reading_workers(Scope::Zone) == 0 && has_reading_tap(Scope::Zone);
+        let is_elsewhere = group.taps > 0 && (group.workers().is_empty() || passes_over_workers());
         if let Some(marker) = group.marker.as_ref().filter(|_| group.is_marked != is_elsewhere) {
             let mut interest = self.interest.lock(Scope::Zone);
             if group.is_marked {

@@ -239,6 +239,21 @@ impl Exchange {
         self.interest.announce();
     }
 
+    /// Counts that a stall of a member of a queue group has begun or ended. See [`QueueMember`](crate::QueueMember).
+    pub(crate) fn count_stall(&self, worker: &Arc<PatternGroup>, has_begun: bool) {
+        {
+            let mut state = self.lock();
+            let mut inner = worker.lock();
+            inner.stalls = inner.stalls.saturating_add_signed(if has_begun { 1 } else { -1 });
+            let is_stalled = inner.stalls > 0;
+            drop(inner);
+            for pattern in &worker.patterns {
+                state.change_queue_group(pattern, |group| group.set_stalled(worker, is_stalled));
+            }
+        }
+        self.interest.announce();
+    }
+
     /// Takes a subscription out of its queue group once it was chosen for this many messages, the unread ones included.
     /// See [`Subscription::leave_queue_group_after`].
     pub(crate) fn limit_worker(&self, group: &Arc<PatternGroup>, cursor: CursorId, messages: u64) {

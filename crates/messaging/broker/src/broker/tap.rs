@@ -83,6 +83,12 @@ impl Tap {
         self.exchange.lock().remove_from_tap(self.id, added);
     }
 
+    /// Records whether all the reader's members are stalled, in the queue group that this version has added.
+    pub fn set_stalled(&self, added: u64, is_stalled: bool) {
+        self.exchange.lock().set_tap_stalled(self.id, added, is_stalled);
+        self.exchange.interest.announce();
+    }
+
     /// Completes the changes up to this version. Each feed is then [live](Tapped::Live) as soon as its source sends all
     /// the patterns.
     pub fn commit(&self, version: u64) {
@@ -173,8 +179,7 @@ pub(super) struct TapState {
     pub(super) scope: Scope,
     /// By the version that has added each.
     patterns: BTreeMap<u64, Pattern>,
-    /// Patterns of queue groups, with the version that has added each.
-    queue_groups: BTreeMap<Pattern, u64>,
+    queue_groups: BTreeMap<Pattern, Membership>,
     left_groups: VecDeque<Pattern>,
     /// The version up to which the patterns are complete.
     version: u64,
@@ -182,6 +187,15 @@ pub(super) struct TapState {
     stated: Vec<Option<Stated>>,
     pub(super) buffer: TapBuffer,
     pub(super) on_the_way: OnTheWay,
+}
+
+/// The place of a tap in a queue group.
+#[derive(Debug, Clone, Copy)]
+struct Membership {
+    /// The version that has added the pattern.
+    added: u64,
+    /// Whether all members behind the tap are stalled.
+    is_stalled: bool,
 }
 
 /// What the reader of a tap was told of one feed.
@@ -216,8 +230,28 @@ impl TapState {
 
     /// Whether the reader takes messages of a feed for a queue group.
     fn is_in_group(&self, feed: usize, group: &Pattern) -> bool {
-        let added = self.queue_groups.get(group).zip(self.stated(feed));
-        added.is_some_and(|(added, stated)| *added <= stated.version) && !self.buffer.has_overflowed
+        self.membership(feed, group).is_some()
+    }
+
+    fn membership(&self, feed: usize, group: &Pattern) -> Option<Membership> {
+        let membership = *self.queue_groups.get(group)?;
+        let is_live = membership.added <= self.stated(feed)?.version && !self.buffer.has_overflowed;
+        is_live.then_some(membership)
+    }
+
+    /// Whether the tap is on the sources of this scope, and has a member of a queue group that is not stalled.
+    pub(super) fn has_reading_member(&self, scope: Scope, group: &Pattern) -> bool {
+        self.scope == scope
+            && self
+                .queue_groups
+                .get(group)
+                .is_some_and(|membership| !membership.is_stalled)
+    }
+
+    /// Whether the reader takes messages of a source for a member that is not stalled. `None` stands for this node's own feed.
+    pub(super) fn reads(&self, slot: Option<SourceSlot>, group: &Pattern) -> bool {
+        let membership = self.membership(slot.map_or(OWN_FEED, feed_of), group);
+        membership.is_some_and(|membership| !membership.is_stalled)
     }
 }
 
@@ -238,19 +272,32 @@ impl State {
         if is_full || (is_new && self.interest.lock(scope).len() >= MAX_TAPPED_PATTERNS) {
             return Err(SubscribeError::TooManyPatterns);
         }
+        if let Some(tap) = self.taps.get_mut(&id) {
+            if pattern.queue().is_some() {
+                let is_stalled = false;
+                tap.queue_groups
+                    .insert(pattern.clone(), Membership { added, is_stalled });
+            }
+            tap.patterns.insert(added, pattern.clone());
+        }
         match pattern.queue() {
             Some(_) => self.change_queue_group(&pattern, |group| group.taps += 1),
             None => self.routes.add_tap(&pattern, (id, added)),
         }
         // After the marker of a queue group, so that origins never take this node for a member.
         self.hold(scope, &pattern).taps += 1;
-        if let Some(tap) = self.taps.get_mut(&id) {
-            if pattern.queue().is_some() {
-                tap.queue_groups.insert(pattern.clone(), added);
-            }
-            tap.patterns.insert(added, pattern);
-        }
         Ok(())
+    }
+
+    fn set_tap_stalled(&mut self, id: usize, added: u64, is_stalled: bool) {
+        if let Some(tap) = self.taps.get_mut(&id)
+            && let Some(pattern) = tap.patterns.get(&added).cloned()
+            && let Some(membership) = tap.queue_groups.get_mut(&pattern)
+        {
+            membership.is_stalled = is_stalled;
+            // The sources of this node have to learn of it, too.
+            self.change_queue_group(&pattern, |_| {});
+        }
     }
 
     fn remove_from_tap(&mut self, id: usize, added: u64) {
@@ -391,11 +438,16 @@ impl State {
         self.for_each_tap(|state, id| state.report_skips(id, feed_of(slot), false));
     }
 
-    /// Chooses among the taps in a queue group for a message, by its seq. `None` stands for this node's own feed.
+    /// Chooses among the taps in a queue group for a message, by its seq: among those that read, if there are any. `None`
+    /// stands for this node's own feed.
     pub(super) fn choose_tap(&self, slot: Option<SourceSlot>, group: &Pattern, seq: u64) -> Option<usize> {
         let feed = slot.map_or(OWN_FEED, feed_of);
-        let members = self.taps.iter().filter(|(_, tap)| tap.is_in_group(feed, group));
-        let members: Vec<usize> = members.map(|(id, _)| *id).collect();
+        let reading = self.taps.iter().filter(|(_, tap)| tap.reads(slot, group));
+        let mut members: Vec<usize> = reading.map(|(id, _)| *id).collect();
+        if members.is_empty() {
+            let stalled = self.taps.iter().filter(|(_, tap)| tap.is_in_group(feed, group));
+            members.extend(stalled.map(|(id, _)| *id));
+        }
         // The sender may choose in turn, so that all seqs that arrive here have the same remainder.
         let turn = seq.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         members.get((turn as usize).checked_rem(members.len())?).copied()

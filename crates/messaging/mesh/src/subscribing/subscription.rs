@@ -309,6 +309,12 @@ impl Subscription {
         }
     }
 
+    /// Returns a handle that can say that it is stalled, if it is a member of a queue group.
+    #[doc(hidden)]
+    pub fn queue_member(&self) -> Option<bellwether_broker::QueueMember> {
+        self.live()?.queue_member()
+    }
+
     /// Returns a value to keep while a subscription that was made at once waits for other nodes.
     #[doc(hidden)]
     pub fn answering(&self) -> Option<Answering> {

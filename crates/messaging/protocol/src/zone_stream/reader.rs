@@ -60,6 +60,8 @@ pub struct ZoneReader<C> {
     version: Option<u64>,
     /// The highest version that has added an announced pattern.
     committed: u64,
+    /// Number of the last resize of a queue group that was announced.
+    resize: u64,
     /// The last credit that was sent, and whether buffers were filling up.
     credit: Option<(u64, bool)>,
 }
@@ -144,6 +146,7 @@ impl<C: Carrier> ZoneReader<C> {
             },
             version: None,
             committed: 0,
+            resize: 0,
             credit: None,
         }
     }
@@ -158,6 +161,11 @@ impl<C: Carrier> ZoneReader<C> {
 
     /// Appends the frames that announce the changes of the interest since the last call; at first, all of it.
     pub fn announce(&mut self, broker: &Broker, out: &mut BytesMut) {
+        self.announce_patterns(broker, out);
+        self.announce_stalls(broker, out);
+    }
+
+    fn announce_patterns(&mut self, broker: &Broker, out: &mut BytesMut) {
         let update = {
             let interest = broker.interest();
             match self.version.replace(interest.version()) {
@@ -203,6 +211,20 @@ impl<C: Carrier> ZoneReader<C> {
             }
         }
         put(&ToSender::Commit(self.committed), out);
+    }
+
+    fn announce_stalls(&mut self, broker: &Broker, out: &mut BytesMut) {
+        let interest = broker.interest();
+        for (resize, size) in interest.resized_after(self.resize) {
+            // The sender would ignore a queue group that it does not know yet.
+            if Some(size.entry.added) > self.version {
+                break;
+            }
+            self.resize = resize;
+            if size.entry.instance == self.frames.instance {
+                put(&ToSender::Stalled(size.entry.added, size.members == 0), out);
+            }
+        }
     }
 
     /// Appends the credit of the sender if it has changed much. The stream gets one in `shares` parts of the capacity.

@@ -104,6 +104,7 @@ impl PatternReceiver {
                     }
                 }
                 Some(ToSender::Remove(added)) => tap.remove(added),
+                Some(ToSender::Stalled(added, is_stalled)) => tap.set_stalled(added, is_stalled),
                 Some(ToSender::Commit(version)) => tap.commit(version),
                 Some(ToSender::Credit(until, is_filling)) => tap.set_credit(until, is_filling),
                 Some(ToSender::Position(node, epoch, next)) => {

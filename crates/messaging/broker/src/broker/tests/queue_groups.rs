@@ -45,6 +45,59 @@ fn a_slow_member_of_a_queue_group_gets_fewer_messages() {
 }
 
 #[test]
+fn a_stalled_member_is_chosen_only_if_no_member_reads() {
+    let broker = broker();
+    let queue = pattern("$queue:w:a");
+    // More than are compared for a message.
+    let mut stalled: Vec<_> = (0..20).map(|_| subscribe(&broker, "$queue:w:a")).collect();
+    let mut handles: Vec<_> = stalled.iter().map(|member| member.queue_member().unwrap()).collect();
+    handles.iter_mut().for_each(|handle| handle.set_stalled(true));
+    let announced = || broker.interest().resized_after(0).last().unwrap().1.members;
+    assert_eq!(announced(), 0);
+
+    let mut reading = subscribe(&broker, "$queue:w:a");
+    for _ in 0..3 {
+        publish(&broker, "a");
+    }
+    assert_eq!((seqs(&mut reading), announced()), (vec![1, 2, 3], 1));
+    drop(reading);
+
+    let seat = broker.queue_seat(Alerts, samples::source("b"));
+    seat.join(&queue, u64::MAX);
+    publish(&broker, "a");
+    seat.resize(&queue, 0);
+    publish(&broker, "a");
+    let mut of_peer = Vec::new();
+    seat.chosen(1..=99, &mut of_peer);
+    assert_eq!(of_peer, [(4, queue)]);
+    assert_eq!(Vec::from_iter(stalled.iter_mut().flat_map(seqs)), [5]);
+}
+
+#[test]
+fn a_member_is_stalled_until_all_its_handles_say_that_it_reads() {
+    let broker = broker();
+    let mut member = subscribe(&broker, "$queue:w:a");
+    let _other = subscribe(&broker, "$queue:w:a");
+    let mut socket = member.queue_member().unwrap();
+    let mut credit = member.queue_member().unwrap();
+    socket.set_stalled(true);
+    credit.set_stalled(true);
+    socket.set_stalled(false);
+    for _ in 0..4 {
+        publish(&broker, "a");
+    }
+    credit.set_stalled(false);
+    publish(&broker, "a");
+    assert_eq!(seqs(&mut member), [5]);
+
+    member.leave_queue_group();
+    credit.set_stalled(true);
+    credit.set_stalled(false);
+    publish(&broker, "a");
+    assert_eq!(seqs(&mut member), [0; 0], "a stall does not bring it back");
+}
+
+#[test]
 fn a_member_of_a_queue_group_leaves_it_after_the_messages_that_it_wants() {
     let broker = broker();
     let join = || subscribe(&broker, "$queue:w:a");
