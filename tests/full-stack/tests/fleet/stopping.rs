@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bellwether::Node;
 use bellwether::members::{KeptKind, RetireError};
 use bellwether::streams::{StreamInfo, WhenDone};
 use bellwether::work::{GroupBegin, GroupName, GroupSettings};
+use bellwether::{Delivery, Node};
 use bellwether_full_stack::net::{Condition, Hosts, Impairment};
 use bellwether_full_stack::rng::Rng;
 use bellwether_full_stack::workloads::Copies;
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fleet::ledger::Ledger;
-use crate::fleet::{Fleet, HEALED_WITHIN, id, number, seed};
+use crate::fleet::{Fleet, HEALED_WITHIN, id, next_text, number, seed};
 
 /// Longer than the minute after which an absent holder is replaced.
 const REPLACED_WITHIN: Duration = Duration::from_secs(70);
@@ -350,4 +350,27 @@ async fn a_node_that_retires_waits_for_peers_that_need_more_than_a_second() {
     let far = Impairment::Distant { delay_ms: 700 };
     fleet.net.impose(vec![Condition::new(Hosts::ALL, Hosts::ALL, far)]);
     assert_eq!(node.leave().await.unconfirmed, []);
+}
+
+/// The peer gets the ends of the feeds, but its acknowledgements are lost. It repeats them as soon as the link is back.
+#[tokio::test(start_paused = true)]
+async fn a_stop_during_a_cut_does_not_spoil_the_epoch() {
+    for (zone, seconds) in [("", 6), ("north", 4), ("north", 6), ("north", 7)] {
+        let mut fleet = Fleet::of(&[zone; 3]).await;
+        let mut far = fleet.subscribe(1).await;
+        let mut near = fleet.subscribe(3).await;
+        fleet.publish(3, "last");
+        assert_eq!(next_text(&mut far, fleet.node(1)).await, "last");
+        let to_stopping = Condition::new(Hosts::of([1]), Hosts::of([3]), Impairment::Cut);
+        let cut = fleet.net.impose(vec![to_stopping]);
+        let net = fleet.net.clone();
+        tokio::join!(fleet.stop(3), async {
+            sleep(Duration::from_secs(seconds)).await;
+            net.lift(cut);
+        });
+        assert!(matches!(near.next().await, Some(Delivery::Message(_))));
+        let end = near.next().await;
+        let is_whole = matches!(&end, Some(Delivery::EpochEnded(ended)) if !ended.tail_unknown);
+        assert!(is_whole, "in `{zone}`, after a cut of {seconds} s: {end:?}");
+    }
 }

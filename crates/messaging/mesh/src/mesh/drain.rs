@@ -1,6 +1,7 @@
 //! How a node leaves a mesh, so that its peers have everything before it stops.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::NodeId;
@@ -21,7 +22,7 @@ impl Mesh {
     /// peers that have not confirmed. All connections are closed.
     pub fn drain(&self, within: Duration) -> BoxFuture<'_, Vec<NodeId>> {
         Box::pin(async move {
-            self.shared.is_leaving.store(true, std::sync::atomic::Ordering::Relaxed);
+            self.shared.is_leaving.store(true, Ordering::Release);
             let deadline = Instant::now() + within;
             let mut notified = HashSet::new();
             // Every member that is present at any moment of the drain has to confirm everything, even if it goes down

@@ -122,10 +122,10 @@ impl<'a> ControlLoop<'a> {
                     let Some(instance) = Instance::from_index(ack.instance) else {
                         continue;
                     };
-                    // The end of a feed counts as one more.
-                    let last = ack
-                        .seq
-                        .saturating_sub(self.session.leaving.load(Ordering::Acquire).into());
+                    // The end of a feed counts as one more. The peer may have got the end on an earlier link, so the
+                    // state of this link says nothing about it.
+                    let may_have_end = self.shared.is_leaving.load(Ordering::Acquire);
+                    let last = ack.seq.saturating_sub(may_have_end.into());
                     self.shared.check_received(&self.session.peer.node, instance, last);
                     if let Some(feed) = self.session.feed(instance) {
                         feed.on_ack(&ack);
