@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bellwether::messages::{ContentType, Epoch, Source};
 use bellwether::{Draft, Node, NodeId};
-use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement};
+use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{RegisterState, StoredRegister};
 use bellwether_message::ZoneName;
@@ -178,7 +179,7 @@ impl Shared {
         if let Some(mesh) = self.node.internals().mesh().filter(|_| is_news) {
             let mut parts = mesh.parts();
             parts.set(SERVES, json!(Served::default()));
-            mesh.publish_parts(self, &parts.finish(None, 0));
+            mesh.publish_parts(self, &parts.finish());
         }
         self.notify();
     }
@@ -307,27 +308,32 @@ impl SharedRecords for Shared {
     const EVENT: &'static str = "endpoints_known";
     const GREETS: bool = false;
 
-    fn digest(&self) -> (u64, bool) {
-        self.state.digest()
+    fn summary(&self) -> Summary {
+        self.state.summary()
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.state.add_all(parts)
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.state.list(listing);
     }
 
-    fn on_part(&self, part: &mut Part, from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
+        let has_changed = self.state.write().learn(part.take(State::LIST));
+        if has_changed {
+            self.state.notify();
+        }
+    }
+
+    fn on_message(&self, part: &mut Part, from: &Source) {
         let serves = part.content.remove(SERVES);
         let serves: Option<Served> = serves.and_then(|serves| serde_json::from_value(serves).ok());
-        let mut has_changed = serves.is_some();
-        let mut state = self.state.write();
-        has_changed |= state.learn(part.take(State::LIST));
-        if let Some(serves) = serves {
-            state.others.insert(from.node.clone(), (from.epoch, serves));
-        }
+        self.learn_part(part);
         // A newcomer does not know the endpoints of this node.
-        state.is_announcing |= part.statement == Some(Statement::Question);
-        drop(state);
-        if has_changed {
+        self.state.write().is_announcing |= part.statement == Some(Statement::Question);
+        if let Some(serves) = serves {
+            self.state
+                .write()
+                .others
+                .insert(from.node.clone(), (from.epoch, serves));
             self.state.notify();
         }
     }

@@ -14,6 +14,7 @@ mod losses;
 mod order;
 mod pages;
 mod presence;
+mod records;
 mod replaced_seed;
 mod replacing;
 mod resting;

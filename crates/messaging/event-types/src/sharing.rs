@@ -11,10 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
+use bellwether_mesh::records::agreement::{Part, SharedRecords, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_mesh::records::register::Record;
 use bellwether_mesh::{Lane, Mesh, RegisterState, StoredRegister, Subject, Supervisor};
-use bellwether_message::{Instance, NodeId, Source};
+use bellwether_message::{Instance, NodeId};
 use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use serde::{Deserialize, Serialize};
@@ -207,7 +208,7 @@ impl Shared {
     }
 }
 
-/// The records, as nodes exchange them whose digests differ. While there are none, nothing is published.
+/// The records, as nodes exchange them. While there are none, nothing is published.
 struct Sharing(Arc<Shared>);
 
 impl SharedRecords for Sharing {
@@ -215,15 +216,15 @@ impl SharedRecords for Sharing {
     const EVENT: &'static str = "types_known";
     const WAITS: bool = true;
 
-    fn digest(&self) -> (u64, bool) {
-        self.0.records.digest()
+    fn summary(&self) -> Summary {
+        self.0.records.summary()
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.0.records.add_all(parts)
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.0.records.list(listing);
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         self.0.learn(part.take(Records::LIST));
     }
 }

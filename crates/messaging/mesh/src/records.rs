@@ -2,4 +2,6 @@
 //! them.
 
 pub mod agreement;
+pub(crate) mod comparison;
+pub mod listing;
 pub mod register;

@@ -111,6 +111,7 @@ pub(crate) struct Shared {
     pub(crate) members: watch::Sender<Vec<Member>>,
     pub(crate) living: CachedMembers,
     pub(crate) linked: CachedMembers,
+    pub(crate) linked_one_way: CachedMembers,
     pub(crate) member_log: MemberLog,
     /// The state of the seeds when they were last checked, in the order of the configuration.
     pub(crate) seeds: Mutex<Vec<SeedStatus>>,

@@ -16,7 +16,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::on_disk;
-use crate::records::agreement::Parts;
+use crate::records::agreement::Summary;
+use crate::records::listing::Listing;
 use crate::records::register::{Record, Register};
 
 /// Pause after an error of the disk.
@@ -137,21 +138,14 @@ impl<S: RegisterState> StoredRegister<S> {
         self.changed.subscribe()
     }
 
-    /// The digest of the records, and whether there are none.
-    pub fn digest(&self) -> (u64, bool) {
-        let state = self.read();
-        (state.register().digest(), state.register().is_empty())
+    /// The summary of the records.
+    pub fn summary(&self) -> Summary {
+        self.read().register().summary()
     }
 
-    /// Adds all records to messages for other nodes. Returns their digest.
-    pub fn add_all(&self, parts: &mut Parts) -> u64 {
-        // Publishers need the lock, so the records are encoded outside it.
-        let (records, digest): (Vec<Record>, u64) = {
-            let state = self.read();
-            (state.register().records().cloned().collect(), state.register().digest())
-        };
-        parts.add(S::LIST, records);
-        digest
+    /// Lists all records for other nodes.
+    pub fn list(&self, listing: &mut Listing<'_>) {
+        self.read().register().list(S::LIST, listing);
     }
 
     /// Writes and syncs all changes so far. A write that has begun is completed even if the future is dropped.

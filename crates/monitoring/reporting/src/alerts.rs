@@ -19,6 +19,7 @@ use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS, is_one_for_all_nodes, 
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
+use bellwether_mesh::records::listing::Listing;
 use bellwether_message::token_bucket::TokenBucket;
 #[doc(inline)]
 pub use bellwether_message::views::{NewSilence, Selector, Silence, SilenceChange, SilenceState};
@@ -48,8 +49,8 @@ pub use crate::rules::silences::SilenceError;
 
 /// Name of the list of alerts among the records that nodes share.
 pub(crate) const SHARED_AS: &str = "alerts";
-/// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
-/// of them, so without a budget, the alerts about an overload would add to it.
+/// Records of alerts that a node gets from others: 100 in a second. Beyond that, it takes and says nothing for a
+/// while. Without a budget, the alerts about an overload would add to it.
 const SHARING: TokenBucket = TokenBucket::one_in(Duration::from_millis(10), 0);
 /// Longest pause of sharing. What other nodes send also uses the budget, and must not silence this node for ever.
 const MAX_SHARING_PAUSE: Duration = Duration::from_secs(300);
@@ -160,11 +161,13 @@ impl AlertsState {
         self.book.lock().share(self.now())
     }
 
-    /// Everything that this node knows, to be published.
-    pub(crate) fn take_for_sharing(&self) -> Vec<SharedRecord> {
-        let records = self.share();
-        self.pay_for(&records, self.now());
-        records
+    /// Lists the records for other nodes.
+    pub(crate) fn list(&self, listing: &mut Listing<'_>) {
+        let now = self.now();
+        let book = self.book.lock();
+        for (key, version) in book.versions() {
+            listing.add(SHARED_AS, version, || book.share_one(key, now));
+        }
     }
 
     fn pay_for(&self, records: &[SharedRecord], now: Duration) {
@@ -173,7 +176,7 @@ impl AlertsState {
         sharing.fill_within(MAX_SHARING_PAUSE, now);
     }
 
-    /// Whether the records that this node has sent and received are paid for.
+    /// Whether the records that this node has received are paid for.
     pub(crate) fn may_share(&self) -> bool {
         self.sharing.lock().has(1, self.now())
     }
@@ -189,10 +192,10 @@ impl AlertsState {
         }
     }
 
-    /// A digest of the part on which all nodes must agree, and whether this node knows nothing.
-    pub(crate) fn digest(&self) -> (u64, bool) {
+    /// A digest of the part on which all nodes must agree, and the number of records.
+    pub(crate) fn digest(&self) -> (u64, usize) {
         let book = self.book.lock();
-        (book.digest(), book.is_empty())
+        (book.digest(), book.len())
     }
 
     /// Rises with each change of an alert; and the number of records.

@@ -4,6 +4,7 @@ mod agreement;
 mod methods;
 
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use bellwether_broker::{Broker, PublishError, PublishObserver};
 use bellwether_config::{Config, IntegrationSettings};
 use bellwether_lock::Mutex;
 use bellwether_mesh::records::agreement::Parts;
-use bellwether_mesh::{Mesh, NodeHistory, Supervisor};
+use bellwether_mesh::{BoxFuture, Mesh, NodeHistory, Supervisor};
 use bellwether_message::{Draft, Instance};
 use bellwether_problems::Kind;
 use bellwether_store::{Disk, DiskHealth};
@@ -57,6 +58,8 @@ struct State {
     logs: LogsPart,
     emitters: EmittersPart,
     trends: TrendsPart,
+    /// Whether a node of 0.9.0 has published about its alerts.
+    has_heard_0_9: AtomicBool,
 }
 
 impl ReportingNode {
@@ -139,13 +142,18 @@ impl ReportingNode {
         node.state.metrics.apply_thresholds(older, newer);
     }
 
-    /// Reports that the node stops, hands over its records of alerts, and stores its last trends. No other report follows.
+    /// Reports that the node stops, and stores its last trends. No other report follows.
     pub fn report_stop(node: &Self) {
-        agreement::hand_over(&node.state);
+        agreement::publish_for_0_9(&node.state);
         node.state.trends.store_last();
         for event in ["stopping", "stopped"] {
             system::report(&node.state.reporters, event);
         }
+    }
+
+    /// Gives the members the records of alerts that they lack. Call it during a stop, while the links are up.
+    pub fn hand_over(node: &Self) -> BoxFuture<'_, ()> {
+        Box::pin(agreement::hand_over(&node.state))
     }
 
     /// Ends everything that depends on the node: releases deliveries that are held back because of a subscriber's
@@ -205,6 +213,7 @@ impl State {
             health,
             alerts,
             context,
+            has_heard_0_9: AtomicBool::new(false),
         }
     }
 }
@@ -252,7 +261,7 @@ impl AllParts for State {
     }
 
     fn share(&self, mesh: &Mesh, records: Parts) {
-        mesh.publish_parts(self, &records.finish(None, 0));
+        mesh.publish_parts(self, &records.finish());
     }
 }
 

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether::messages::Source;
 use bellwether::{NodeId, Timestamp};
 use bellwether_mesh::RegisterState;
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, TICK};
+use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Summary, TICK};
+use bellwether_mesh::records::listing::Listing;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -48,15 +48,15 @@ impl SharedRecords for ServerContext {
     const TOPIC: &'static str = "$bw:nats_streams";
     const EVENT: &'static str = "nats_streams_known";
 
-    fn digest(&self) -> (u64, bool) {
-        self.definitions.digest()
+    fn summary(&self) -> Summary {
+        self.definitions.summary()
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.definitions.add_all(parts)
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.definitions.list(listing);
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         self.change_definitions(|definitions| definitions.learn(part.take(Definitions::LIST)));
     }
 
@@ -66,7 +66,7 @@ impl SharedRecords for ServerContext {
             let unsent = self.definitions.write().take_unsent();
             if !unsent.is_empty() {
                 parts.add(Definitions::LIST, unsent);
-                return parts.finish(None, self.definitions().register.digest());
+                return parts.finish();
             }
             // Cannot fail: the sender is in `self`.
             let _ = changes.changed().await;

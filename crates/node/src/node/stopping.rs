@@ -296,7 +296,11 @@ impl Node {
                 let _ = timeout(within / 4, mesh.announce_published()).await;
             }
         };
-        tokio::join!(self.store_messages(plan, within / 2), history, announced);
+        let alerts = async {
+            // A member that gets them too late takes them from the others.
+            let _ = timeout(within / 4, ReportingNode::hand_over(self.reporting())).await;
+        };
+        tokio::join!(self.store_messages(plan, within / 2), history, announced, alerts);
         // A full disk leaves half of the time to the peers.
         let within = within.saturating_sub(began.elapsed()).max(within / 2);
         match self.mesh() {

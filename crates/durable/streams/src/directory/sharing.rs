@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
+use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_mesh::{Mesh, on_disk};
-use bellwether_message::{Digest, NodeId, Source};
+use bellwether_message::{Digest, NodeId};
 use bellwether_problems::Kind;
 use tokio::time::Instant;
 
@@ -23,8 +24,8 @@ const RESERVED_FOR: Duration = Duration::from_secs(10);
 /// Number of members that an empty node asks for its streams. One of them may be empty, too.
 const ASKED_AT_START: usize = 2;
 
-/// The definitions, as the nodes exchange them: each change at once, and everything with nodes whose digest differs.
-/// While there are no streams, nothing is published.
+/// The definitions, as the nodes exchange them. Each change is published at once. While there are no streams, nothing
+/// is published.
 struct Sharing(Arc<Directory>);
 
 impl SharedRecords for Sharing {
@@ -32,7 +33,7 @@ impl SharedRecords for Sharing {
     const EVENT: &'static str = "streams_known";
     const WAITS: bool = true;
 
-    fn digest(&self) -> (u64, bool) {
+    fn summary(&self) -> Summary {
         self.0.with_table(|table| {
             let mut digest = Digest::default();
             // A deleted stream may be forgotten by some nodes.
@@ -46,16 +47,19 @@ impl SharedRecords for Sharing {
                     digest.text(known.home.as_str());
                 }
             }
-            (digest.value(), table.definitions.all().next().is_none())
+            Summary {
+                digest: digest.value(),
+                count: table.definitions.all().count(),
+            }
         })
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.0.with_table(|table| parts.add(STREAMS, table.definitions.all()));
-        self.digest().0
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.0
+            .with_table(|table| listing.add_by_json(STREAMS, table.definitions.all()));
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         self.0.learn(part.take(STREAMS));
     }
 
@@ -64,7 +68,7 @@ impl SharedRecords for Sharing {
             let changed = self.0.with_table(|table| std::mem::take(&mut table.to_publish));
             if !changed.is_empty() {
                 parts.add(STREAMS, changed);
-                return parts.finish(None, self.digest().0);
+                return parts.finish();
             }
             self.0.changed_here.notified().await;
         }

@@ -33,7 +33,8 @@ pub use self::parting::ForgetError;
 use self::undialable::Undialable;
 use crate::mesh::Mesh;
 use crate::network::identity::{certified_domain, certified_features, certified_zone};
-use crate::records::agreement::{Part, Parts, SharedRecords};
+use crate::records::agreement::{Part, Parts, SharedRecords, Summary};
+use crate::records::listing::Listing;
 use crate::records::register::{Record, Register};
 use crate::shared::Shared;
 use crate::stored_register::{RegisterState, StoredRegister};
@@ -344,15 +345,15 @@ impl SharedRecords for Sharing {
     const TOPIC: &'static str = "$bw:members";
     const EVENT: &'static str = "members_known";
 
-    fn digest(&self) -> (u64, bool) {
-        self.0.shared.lives.register.digest()
+    fn summary(&self) -> Summary {
+        self.0.shared.lives.register.summary()
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.0.shared.lives.register.add_all(parts)
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.0.shared.lives.register.list(listing);
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         self.0.shared.learn_notices(part.take(State::LIST));
     }
 
@@ -363,26 +364,6 @@ impl SharedRecords for Sharing {
                 None => self.0.shared.lives.has_written.notified().await,
             }
         }
-    }
-
-    /// The roll grows with the mesh, and each restart would send it to all nodes. So the first node that was there before sends it.
-    fn greet(&self, newcomers: &[&NodeId]) -> bool {
-        let (mesh, lives) = (&self.0, &self.0.shared.lives);
-        let was_linked = |node: &NodeId| lives.has_traits(node, |_| true);
-        if !newcomers.iter().all(|node| was_linked(node)) {
-            return false;
-        }
-        let living = mesh.living();
-        let mut earlier = living
-            .iter()
-            .map(|(node, _)| node)
-            .filter(|node| !newcomers.contains(node));
-        if earlier.find(|node| was_linked(node)) == Some(&mesh.shared.own.node) {
-            let records = Vec::from_iter(lives.register.read().register.records().cloned());
-            let giving = mesh.give(&records, newcomers.iter().copied().cloned());
-            mesh.shared.supervisor.spawn("greet members", giving);
-        }
-        true
     }
 }
 
@@ -405,7 +386,7 @@ impl Mesh {
         let written = Some(std::mem::take(&mut register.write().written)).filter(|written| !written.is_empty())?;
         let mut parts = self.parts();
         parts.add(State::LIST, written);
-        Some(parts.finish(None, register.digest().0))
+        Some(parts.finish())
     }
 
     /// Publishes the written notices now, because the node may refuse all publishes in a moment.

@@ -29,6 +29,11 @@ impl CachedMembers {
         Self::new(|member| member.state == MemberState::Alive && member.outbound)
     }
 
+    /// The [linked](Self::linked) members that have no link to this node.
+    pub(crate) fn linked_one_way() -> Self {
+        Self::new(|member| member.state == MemberState::Alive && member.outbound && !member.inbound)
+    }
+
     fn new(is_meant: fn(&Member) -> bool) -> Self {
         let listed = Mutex::default();
         Self { is_meant, listed }

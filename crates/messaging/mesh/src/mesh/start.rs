@@ -282,6 +282,7 @@ fn new_shared(
         roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
         living: CachedMembers::living(),
         linked: CachedMembers::linked(),
+        linked_one_way: CachedMembers::linked_one_way(),
         member_log: MemberLog::default(),
         seeds: Mutex::default(),
         known_members: Mutex::new(known_members),

@@ -1,23 +1,25 @@
-//! Agreement of the nodes on shared records: when a node publishes which part of them.
+//! Agreement of the nodes on shared records: when a node says what it knows, and when it takes what it lacks.
 //!
-//! Every node learns of alerts from the messages about them. A node that was restarted or cut off, or has lost some,
-//! knows less than others. So the nodes compare digests:
+//! Each change is published at once. A node that was restarted or cut off, or has lost messages, knows less than others. So the
+//! nodes publish a [`Summary`] of their records. A node that hears another summary than its own compares its records with that
+//! node's, and takes those that it lacks: [`Differences`] says when. [`Agreement`] says when a node publishes its summary:
 //!
-//! - **A newcomer asks** when it starts, and is sent everything.
-//! - **After a change**, once its own digest has been the same for one tick, a node publishes it; also when a member
-//!   has appeared, and every [`INTERVAL`]. Nodes that have received an equal digest since do not repeat it.
+//! - **After a change**, once the summary has been the same for one tick, and every [`INTERVAL`]. Nodes that have received an
+//!   equal summary since do not repeat it.
+//! - **As an answer** to a newcomer, and to a different summary, so that the other node can take what it lacks. The node with
+//!   the first tick answers; nodes with the same summary do not repeat it. In a large mesh, all would have answered before the
+//!   first answer arrived, so only eight nodes answer at the same tick.
 //! - **A new zone** may begin to read this zone seconds after it was greeted, and says nothing while it knows nothing. So the
-//!   relay to that zone repeats its digest, at doubling intervals.
-//! - **A different digest** is answered with everything. A node that knows more then answers in turn, until all digests
-//!   are equal. The node with the first tick answers; nodes that would publish the same do not repeat it. In a large
-//!   mesh, all would have answered before the first answer arrived, so only eight nodes answer at the same tick.
-//! - **Before a clean stop**, a node publishes everything, so that nothing is lost if it was the only one that knew it.
+//!   relay to that zone repeats its summary, at doubling intervals.
 //!
-//! If an answer changes nothing, the next one waits longer, up to [`MAX_PAUSE`]: nodes with different settings never
+//! If an answer or a transfer changes nothing, the next one waits longer, up to [`MAX_PAUSE`]: nodes with different settings never
 //! agree.
+//!
+//! A node of 0.9.0 cannot compare. It answers a different digest by publishing all its records, and is answered in the same way.
 //!
 //! Messages are JSON: each has a [`Part`]. `Mesh::share` does this for all [`SharedRecords`].
 
+mod differences;
 mod part;
 
 use std::future::pending;
@@ -26,14 +28,16 @@ use std::time::Duration;
 use bellwether_message::{Draft, NodeId, Source};
 use serde::{Deserialize, Serialize};
 
+pub use self::differences::{Differences, Taken, Transfer};
 pub use self::part::{Part, Parts};
+use super::listing::Listing;
 use crate::mesh::MemberSet;
 
 /// Interval of the ticks: how long nodes differ, within a small factor.
 pub const TICK: Duration = Duration::from_secs(1);
-/// Interval at which one node repeats its digest, for nodes that have lost messages since.
+/// Interval at which one node repeats its summary, for nodes that have lost messages since.
 pub const INTERVAL: Duration = Duration::from_secs(60);
-/// Longest pause between two answers that change nothing.
+/// Longest pause between two answers, or two transfers, that change nothing.
 pub const MAX_PAUSE: Duration = Duration::from_secs(300);
 /// Number of nodes that may answer at the same tick. The next ones, by their ids, do so one tick later.
 pub const TOGETHER: usize = 8;
@@ -42,48 +46,56 @@ const QUESTIONS: u32 = 3;
 /// How often [`INTERVAL`] is halved for a new zone: the first repeat comes after two ticks.
 const HALVINGS: u32 = 5;
 
-/// The content of a node's messages.
+/// What a node knows, in short. Nodes with the same summary agree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Summary {
+    /// A digest of the records. Nodes of different versions compare it.
+    pub digest: u64,
+    /// Number of records, with the removed ones that the digest may leave out.
+    pub count: usize,
+}
+
+/// Why a node publishes its summary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Statement {
-    /// Only the digest.
+    /// To tell it.
     Digest,
-    /// Everything, with the digest.
-    Everything,
-    /// Like `Everything`, and asks for everything that others know.
+    /// To ask for the summaries of the other nodes.
     Question,
+    /// It follows all records of the node. Only from and for nodes of 0.9.0.
+    Everything,
 }
 
 /// Decides when one node publishes which statement.
 #[derive(Debug, Default)]
 pub struct Agreement {
-    /// This node's digest at the last tick, and the living members.
-    digest: Option<u64>,
+    /// This node's summary at the last tick, and the linked members.
+    own: Option<Summary>,
     members: MemberSet,
     has_newcomer: bool,
-    /// Whether newcomers are sent everything without asking.
+    /// Whether newcomers are answered without asking.
     greets: bool,
-    /// Whether those of the next tick get it in another way.
-    are_greeted: bool,
     /// How often this node has asked; [`QUESTIONS`] if it need not ask.
     questions: u32,
     /// Whether another node has asked.
     is_asked: bool,
     /// Whether another node knows something else.
     is_different: bool,
+    /// Whether a node of 0.9.0 knows something else.
+    owes_everything: bool,
     /// Number of ticks without a change for which an answer has waited for answers of other nodes.
     waited: usize,
-    /// When this node's digest is due.
+    /// When this node's summary is due.
     digest_at: Duration,
-    /// How often the interval after the next digest is halved.
+    /// How often the interval after the next summary is halved.
     halvings: u32,
-    /// When a different digest is answered again, and how long the next pause is.
-    answer_at: Duration,
-    pause: Duration,
+    /// For answers to a different summary.
+    backoff: Backoff,
 }
 
 impl Agreement {
-    /// For a state that a newcomer is sent without asking.
+    /// For records whose summary a newcomer is told without asking.
     pub fn without_questions() -> Self {
         Self {
             greets: true,
@@ -94,63 +106,48 @@ impl Agreement {
 
     /// Records that this node has begun to read another zone as a relay.
     pub fn on_new_zone(&mut self) {
-        (self.halvings, self.digest_at) = (HALVINGS, Duration::ZERO);
+        self.halvings = HALVINGS;
+        self.digest_at = Duration::ZERO;
     }
 
-    /// The `members` that have appeared since the last tick.
-    pub fn newcomers<'a>(&self, members: &'a MemberSet) -> Vec<&'a NodeId> {
-        let has_changed = self.digest.is_some() && *members != self.members;
-        let new = members
-            .iter()
-            .filter(|member| has_changed && !self.members.contains(member));
-        new.map(|(node, _)| node).collect()
-    }
-
-    /// Records that the newcomers of the next tick are [greeted](SharedRecords::greet) one by one.
-    pub fn on_greeted(&mut self) {
-        self.are_greeted = true;
-    }
-
-    /// Records a statement of another node: `theirs` is its digest, and `ours` the digest of this node after learning
-    /// from the statement.
-    pub fn on_statement(&mut self, statement: Statement, theirs: u64, ours: u64, now: Duration) {
-        self.is_asked |= statement == Statement::Question;
-        if statement == Statement::Everything {
+    /// Records the statement in a message of another node. `own` is the summary of this node after learning from the message.
+    /// `is_far`: the other node is in another zone, and this node is not alone in its zone.
+    pub fn on_statement(&mut self, part: &Part, own: Summary, is_far: bool, now: Duration) {
+        let Some(statement) = part.statement else { return };
+        let is_equal = part.digest == own.digest && part.count.is_none_or(|count| count == own.count);
+        let is_answer = statement != Statement::Question;
+        // The nodes of this zone should take their records from a node of this zone.
+        let answers_for_this_node = is_answer && !is_far;
+        if is_answer && self.questions > 0 {
             self.questions = QUESTIONS;
-            // A node has answered, so this node need not. If this node knows more, the digests differ.
+        }
+        self.is_asked |= !is_answer;
+        if answers_for_this_node && (is_equal || part.count >= Some(own.count)) {
+            // If this node knows more all the same, the summaries differ.
             self.is_asked = false;
         }
-        if theirs != ours {
+        if !is_equal {
             self.is_different = true;
+            self.owes_everything |= part.count.is_none();
             return;
         }
-        // All others have received the digest as well: this node need not repeat it soon.
+        // All others have received the summary as well: this node need not repeat it soon.
         self.digest_at = now.saturating_add(INTERVAL / (1 << self.halvings));
-        if statement == Statement::Everything {
-            // It has published all that this node would publish.
-            self.is_different = false;
-        }
+        self.is_different &= !answers_for_this_node;
+        self.owes_everything &= statement != Statement::Everything;
     }
 
-    /// Returns the statement that the node `own` publishes now. Call it every [`TICK`], with the digest of the node's
-    /// records, whether that is nothing, and the living members with their epochs.
-    pub fn tick(
-        &mut self,
-        digest: u64,
-        is_empty: bool,
-        own: &NodeId,
-        members: MemberSet,
-        now: Duration,
-    ) -> Option<Statement> {
-        self.has_newcomer = !self.newcomers(&members).is_empty();
-        let are_greeted = std::mem::take(&mut self.are_greeted);
-        self.is_asked |= self.greets && self.has_newcomer && !is_empty && !are_greeted;
+    /// Returns the statement that the node `id` publishes now. Call it every [`TICK`], with the summary of the node's records,
+    /// and the linked members with their epochs.
+    pub fn tick(&mut self, own: Summary, id: &NodeId, members: MemberSet, now: Duration) -> Option<Statement> {
+        let is_empty = own.count == 0;
+        self.has_newcomer = self.own.is_some() && members != self.members && !members.is_subset(&self.members);
+        self.is_asked |= self.greets && self.has_newcomer && !is_empty;
         self.members = members;
-        let has_changed = self.digest.replace(digest) != Some(digest) || self.has_newcomer;
+        let has_changed = self.own.replace(own) != Some(own) || self.has_newcomer;
         if has_changed {
             self.digest_at = now;
-            self.answer_at = now;
-            self.pause = TICK;
+            self.backoff = Backoff::default();
         }
         if self.questions < QUESTIONS {
             self.questions += 1;
@@ -159,24 +156,18 @@ impl Agreement {
                 return Some(Statement::Question);
             }
         }
-        // While messages are on their way, or nodes still find each other, digests differ only for a moment.
+        // While messages are on their way, or nodes still find each other, summaries differ only for a moment.
         let is_settled = self.is_asked || !has_changed;
-        let must_answer = self.is_asked || (self.is_different && self.answer_at <= now);
+        let is_different = self.is_different || self.owes_everything;
+        let must_answer = self.is_asked || (is_different && self.backoff.is_over(now));
         self.waited = match must_answer {
             // A change only prolongs the wait. In a large mesh, there is one every few seconds.
             true => self.waited + usize::from(is_settled),
             false => 0,
         };
-        let rank = || self.members.iter().filter(|(node, _)| node < own).count();
+        let rank = || self.members.iter().filter(|(node, _)| node < id).count();
         if is_settled && must_answer && self.waited > rank() / TOGETHER {
-            self.waited = 0;
-            self.is_asked = false;
-            self.is_different = false;
-            // Shows soon whether the answer has arrived everywhere.
-            self.digest_at = now.saturating_add(TICK.saturating_mul(2));
-            self.answer_at = now.saturating_add(self.pause);
-            self.pause = self.pause.saturating_mul(2).min(MAX_PAUSE);
-            return Some(Statement::Everything);
+            return Some(self.answer(now));
         }
         if is_empty || has_changed || self.digest_at > now {
             return None;
@@ -190,27 +181,66 @@ impl Agreement {
     pub fn has_newcomer(&self) -> bool {
         self.has_newcomer
     }
+
+    fn answer(&mut self, now: Duration) -> Statement {
+        self.waited = 0;
+        self.is_asked = false;
+        self.is_different = false;
+        // For a node that has missed the answer, because it did not listen yet.
+        self.digest_at = now.saturating_add(TICK.saturating_mul(2));
+        self.backoff.prolong(now);
+        match std::mem::take(&mut self.owes_everything) {
+            true => Statement::Everything,
+            false => Statement::Digest,
+        }
+    }
+}
+
+/// Pauses that double, from one [`TICK`] to [`MAX_PAUSE`].
+#[derive(Debug, Default)]
+struct Backoff {
+    until: Duration,
+    pause: Duration,
+}
+
+impl Backoff {
+    fn prolong(&mut self, now: Duration) {
+        self.pause = self.pause.saturating_mul(2).clamp(TICK, MAX_PAUSE);
+        self.until = now.saturating_add(self.pause);
+    }
+
+    fn is_over(&self, now: Duration) -> bool {
+        self.until <= now
+    }
 }
 
 /// Records that all nodes have, and exchange by the rules of [`agreement`](crate::records::agreement).
 pub trait SharedRecords: Sync {
-    /// A node publishes on `TOPIC:NODE`, on `system`.
+    /// A node publishes on `TOPIC:NODE`, on `system`. Also the subject of the questions by which nodes compare.
     const TOPIC: &'static str;
     /// Event of these messages.
     const EVENT: &'static str;
-    /// Whether a newcomer is sent everything once there is a link to it. Otherwise, it asks.
+    /// Whether a newcomer is told the summary once there is a link to it. Otherwise, it asks.
     const GREETS: bool = true;
     /// Whether the exchange begins after the node's first join, instead of at once.
     const WAITS: bool = false;
 
-    /// A digest of everything that this node knows, and whether that is nothing.
-    fn digest(&self) -> (u64, bool);
+    /// The summary of everything that this node knows.
+    fn summary(&self) -> Summary;
 
-    /// Adds everything that this node knows. Returns its digest.
-    fn add_all(&self, parts: &mut Parts) -> u64;
+    /// Lists every record that this node knows.
+    fn list(&self, listing: &mut Listing<'_>);
 
-    /// Applies the message of another node.
-    fn on_part(&self, part: &mut Part, from: &Source);
+    /// Adds the records of another node.
+    fn learn_part(&self, part: &mut Part);
+
+    /// Applies a message that another node has published.
+    fn on_message(&self, part: &mut Part, _from: &Source) {
+        self.learn_part(part);
+    }
+
+    /// Called when this node has taken all that it lacked of another node's records.
+    fn on_taken(&self) {}
 
     /// Waits until this node has changed records that are to be published, and returns these. Cancel safe.
     fn changed(&self, _parts: Parts) -> impl Future<Output = Vec<Part>> + Send {
@@ -220,17 +250,12 @@ pub trait SharedRecords: Sync {
     /// Adds further content to the node's messages; called at each tick. `has_newcomer`: a member has appeared.
     fn announce(&self, _parts: &mut Parts, _has_newcomer: bool) {}
 
-    /// Has everything sent to these newcomers alone, if that is possible. Otherwise it is published, which reaches all nodes.
-    fn greet(&self, _newcomers: &[&NodeId]) -> bool {
-        false
-    }
-
-    /// Whether there is anything to agree on. Until then, the node publishes nothing.
+    /// Whether there is anything to agree on. Until then, the node publishes no summary, and begins no comparison.
     fn is_used(&self) -> bool {
         true
     }
 
-    /// Encrypts a message that clients must not read. `None` if that is not possible.
+    /// Encrypts a message that clients must not read. `None` if that is not possible. Clients see no questions between nodes.
     fn seal(&self, draft: Draft) -> Option<Draft> {
         Some(draft)
     }

@@ -13,6 +13,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::agreement::Summary;
+use super::listing::Listing;
+
 /// Maximum number of removed records that are remembered, of each kind. The one removed first is forgotten first: a
 /// node that was away since may bring it back.
 pub const MAX_REMOVED: usize = 1_000;
@@ -32,6 +35,15 @@ pub struct Record {
     pub value: Option<Value>,
     /// When it was changed, by the clock of that node.
     pub at: Timestamp,
+}
+
+impl Record {
+    /// Adds what tells this record from every other one, and from its other versions.
+    fn add_to(&self, digest: &mut Digest) {
+        digest.text(&self.key);
+        digest.number(self.version);
+        digest.text(self.node.as_str());
+    }
 }
 
 /// The records that one node knows.
@@ -145,12 +157,27 @@ impl Register {
         *self.digest.get_or_init(|| {
             let mut digest = Digest::default();
             for record in self.records.values().filter(|record| record.value.is_some()) {
-                digest.text(&record.key);
-                digest.number(record.version);
-                digest.text(record.node.as_str());
+                record.add_to(&mut digest);
             }
             digest.value()
         })
+    }
+
+    /// The digest, with the number of records.
+    pub fn summary(&self) -> Summary {
+        Summary {
+            digest: self.digest(),
+            count: self.records.len(),
+        }
+    }
+
+    /// Lists all records for other nodes, under the name `list`.
+    pub fn list(&self, list: &str, listing: &mut Listing<'_>) {
+        for record in self.records.values() {
+            let mut version = Digest::default();
+            record.add_to(&mut version);
+            listing.add(list, version, || record);
+        }
     }
 
     /// Number of changes since the start.

@@ -5,8 +5,27 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::*;
+use crate::records::agreement::{Part, Parts, SharedRecords};
+use crate::records::listing;
 
 type Stored = Arc<StoredRegister<Register>>;
+
+impl SharedRecords for Stored {
+    const TOPIC: &'static str = "$bw:state";
+    const EVENT: &'static str = "state_known";
+
+    fn summary(&self) -> Summary {
+        StoredRegister::summary(self)
+    }
+
+    fn list(&self, listing: &mut Listing<'_>) {
+        StoredRegister::list(self, listing);
+    }
+
+    fn learn_part(&self, part: &mut Part) {
+        self.write().learn_all(part.take(Register::LIST));
+    }
+}
 
 impl RegisterState for Register {
     const JOURNAL: &'static str = "state";
@@ -88,11 +107,8 @@ async fn the_disk_and_other_nodes_get_the_same_json() {
     let (_, on_disk) = Journal::open(Arc::new(disk), folder(), "state", parse).unwrap();
     assert_eq!(json!(on_disk), json!([record]));
     let mut parts = Parts::new(1024);
-    assert_eq!((register.add_all(&mut parts), false), register.digest());
-    assert_eq!(
-        json!(parts.finish(None, 0)),
-        json!([{"digest": 0, "records": [record]}])
-    );
+    listing::add_all(&register, &mut parts);
+    assert_eq!(json!(parts.finish()), json!([{"digest": 0, "records": [record]}]));
 }
 
 #[tokio::test]

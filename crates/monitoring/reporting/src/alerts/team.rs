@@ -211,7 +211,7 @@ impl Team {
     }
 }
 
-/// A digest of the names, so that [`MAX_ENDED`] records fit into the backlog of `system` when a node is sent all of them. If two
+/// A digest of the names, so that [`MAX_ENDED`] records stay small: a node that joins takes all of them. If two
 /// users have the same key, one of them fetches a new token needlessly.
 fn end_key(maker: &str, user: &str) -> String {
     format!("{ENDED}{:016x}", Digest::of(format!("{maker}/{user}").bytes()))

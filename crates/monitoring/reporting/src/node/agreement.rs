@@ -2,8 +2,10 @@
 //! nodes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Statement};
+use bellwether_mesh::records::agreement::{Part, SharedRecords, Statement, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_message::Source;
 
 use super::State;
@@ -35,30 +37,30 @@ impl SharedRecords for State {
     const GREETS: bool = false;
     const WAITS: bool = true;
 
-    fn digest(&self) -> (u64, bool) {
-        let (alerts, has_no_alerts) = self.alerts.state.digest();
+    fn summary(&self) -> Summary {
+        let (alerts, alert_count) = self.alerts.state.digest();
         let (subscriptions, has_no_subscriptions) = self.health.state.digest();
         let (log_filters, has_no_log_filters) = self.logs.state.published_filters.digest();
         // Without subsystems, the digest is that of a node that does not know them.
         let subsystems = self.subsystems.state.borrow().digest();
-        (
-            alerts ^ subscriptions.rotate_left(1) ^ log_filters.rotate_left(2) ^ subsystems.unwrap_or(0),
-            has_no_alerts && has_no_subscriptions && has_no_log_filters && subsystems.is_none(),
-        )
+        // The other lists are short, and count as one record.
+        let has_only_alerts = has_no_subscriptions && has_no_log_filters && subsystems.is_none();
+        Summary {
+            digest: alerts ^ subscriptions.rotate_left(1) ^ log_filters.rotate_left(2) ^ subsystems.unwrap_or(0),
+            count: alert_count + usize::from(!has_only_alerts),
+        }
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        parts.add(ALERTS, self.alerts.state.take_for_sharing());
-        parts.add(SUBSCRIPTIONS, self.health.state.share(self.context.uptime()));
-        parts.add(LOG_FILTERS, self.logs.state.published_filters.share());
-        parts.add(
-            SUBSYSTEMS,
-            Vec::from_iter(self.subsystems.state.borrow().all().cloned()),
-        );
-        self.digest().0
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.alerts.state.list(listing);
+        for health in self.health.state.share(self.context.uptime()) {
+            listing.add(SUBSCRIPTIONS, health.version(), || health);
+        }
+        listing.add_by_json(LOG_FILTERS, self.logs.state.published_filters.share());
+        listing.add_by_json(SUBSYSTEMS, self.subsystems.state.borrow().all());
     }
 
-    fn on_part(&self, part: &mut Part, from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         // Before that, the node does not follow alerts, and could never clear them.
         if self.context.integration.was_enabled() {
             self.alerts.state.learn(part.take(ALERTS));
@@ -68,11 +70,18 @@ impl SharedRecords for State {
         for subsystem in part.take(SUBSYSTEMS) {
             self.subsystems.state.send_if_modified(|book| book.learn(subsystem));
         }
+    }
+
+    fn on_message(&self, part: &mut Part, from: &Source) {
+        self.learn_part(part);
+        if part.statement.is_some() && part.summary().is_none() {
+            self.has_heard_0_9.store(true, Ordering::Relaxed);
+        }
         // An equal digest lets this node keep quiet, because all other nodes have received that digest, too. But if its sender
         // lacks links, the nodes that it does not reach learn of its alerts only from this node.
         if matches!(part.statement, Some(Statement::Digest | Statement::Everything))
             && self.alerts.state.lacks_links(&from.node)
-            && part.digest == self.digest().0
+            && part.digest == self.summary().digest
         {
             part.statement = None;
         }
@@ -84,13 +93,19 @@ impl SharedRecords for State {
     }
 }
 
-/// Publishes everything that this node knows before it stops: it may be the only one.
-pub(super) fn hand_over(node: &State) {
+/// Publishes all records before a stop, if there may be a node of 0.9.0. They cannot be [handed over](hand_over) to such a node.
+pub(super) fn publish_for_0_9(node: &State) {
     if let Some(mesh) = node.context.mesh()
-        && !node.digest().1
+        && node.has_heard_0_9.load(Ordering::Relaxed)
+        && node.summary().count > 0
     {
-        let mut parts = mesh.parts();
-        let digest = node.add_all(&mut parts);
-        mesh.publish_parts(node, &parts.finish(Some(Statement::Everything), digest));
+        mesh.publish_everything(node);
+    }
+}
+
+/// Gives the members the records that they lack, before this node stops: it may be the only one that has them.
+pub(super) async fn hand_over(node: &Arc<State>) {
+    if let Some(mesh) = node.context.mesh() {
+        mesh.hand_over(node.clone()).await;
     }
 }

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
+use bellwether_mesh::records::agreement::{Part, SharedRecords, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{Lane, Mesh, RegisterState, StoredRegister, Subject, Supervisor};
-use bellwether_message::{NodeId, Source};
+use bellwether_message::NodeId;
 use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use tokio::sync::Notify;
@@ -173,15 +174,15 @@ impl SharedRecords for Inventories {
     const TOPIC: &'static str = "$bw:inventories";
     const EVENT: &'static str = "inventories_known";
 
-    fn digest(&self) -> (u64, bool) {
-        self.register.digest()
+    fn summary(&self) -> Summary {
+        self.register.summary()
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.register.add_all(parts)
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.register.list(listing);
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         let mut state = self.register.write();
         state.is_used = true;
         state.learn(part.take(State::LIST));

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Statement};
+use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Statement, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_message::{NodeId, Source, Timestamp};
 
 use super::running::ChangeFrom;
@@ -209,25 +210,29 @@ fn define(
     }
 }
 
-/// Each change is shared at once, and everything with nodes whose digest differs. While there are no groups, nothing is
-/// published.
+/// Each change is published at once. While there are no groups, nothing is published.
 impl SharedRecords for Groups {
     const TOPIC: &'static str = "$bw:groups";
     const EVENT: &'static str = "groups_known";
     const WAITS: bool = true;
 
-    fn digest(&self) -> (u64, bool) {
-        let known = self.definitions();
-        (known.digest(), known.all().next().is_none())
+    fn summary(&self) -> Summary {
+        let definitions = &self.lock().definitions;
+        Summary {
+            digest: definitions.digest(),
+            count: definitions.all().count(),
+        }
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        let known = self.definitions();
-        parts.add(GROUPS, known.all());
-        known.digest()
+    fn list(&self, listing: &mut Listing<'_>) {
+        listing.add_by_json(GROUPS, self.definitions().all());
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
+        self.learn(part.take(GROUPS));
+    }
+
+    fn on_message(&self, part: &mut Part, _from: &Source) {
         let own = self.learn(part.take(GROUPS));
         let is_everything = part.statement == Some(Statement::Everything);
         if is_everything || (part.statement.is_some() && part.digest == own) {
@@ -235,9 +240,13 @@ impl SharedRecords for Groups {
         }
     }
 
+    fn on_taken(&self) {
+        self.on_agreement();
+    }
+
     async fn changed(&self, mut parts: Parts) -> Vec<Part> {
         let changed = self.changed_here().await;
         parts.add(GROUPS, changed);
-        parts.finish(None, self.definitions().digest())
+        parts.finish()
     }
 }

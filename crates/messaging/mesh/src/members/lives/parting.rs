@@ -118,7 +118,7 @@ impl Mesh {
     }
 
     /// Sends records to nodes. The result waits until those that answer have them.
-    pub(super) fn give(&self, records: &Vec<Record>, nodes: impl Iterator<Item = NodeId>) -> BoxFuture<'static, ()> {
+    fn give(&self, records: &Vec<Record>, nodes: impl Iterator<Item = NodeId>) -> BoxFuture<'static, ()> {
         let answers = self
             .ask_all(&NOTICES, nodes.filter(|_| !records.is_empty()), records)
             .all();

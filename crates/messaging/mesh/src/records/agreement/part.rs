@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::Statement;
+use super::{Statement, Summary};
 
 /// A part ends with the record that exceeds this size, or half of the largest payload.
 const MAX_PART_BYTES: usize = 256 * 1024;
@@ -19,6 +19,9 @@ pub struct Part {
     /// Digest of everything that the node knows. Valid only with a statement.
     #[serde(default)]
     pub digest: u64,
+    /// Number of records that the node knows. Missing without a statement, and from nodes of 0.9.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<usize>,
     /// Lists of records, by name, and whatever else a node publishes with them.
     #[serde(flatten)]
     pub content: Map<String, Value>,
@@ -47,6 +50,12 @@ impl Part {
             .collect()
     }
 
+    /// The summary that comes with the statement. `None` from a node of 0.9.0, which cannot compare records.
+    pub fn summary(&self) -> Option<Summary> {
+        let digest = self.digest;
+        self.count.map(|count| Summary { digest, count })
+    }
+
     /// The message by which a node publishes the part, on `TOPIC:NODE`.
     pub fn draft(&self, topic: &str, event: &'static str, node: &NodeId) -> Option<Draft> {
         let topic = Topic::new(&format!("{topic}:{node}")).ok()?;
@@ -68,6 +77,11 @@ impl Parts {
     /// Whether nothing was added.
     pub fn is_empty(&self) -> bool {
         self.full.is_empty() && self.last.content.is_empty()
+    }
+
+    /// Whether the first part is full.
+    pub(crate) fn has_full(&self) -> bool {
+        !self.full.is_empty()
     }
 
     /// Adds a value that is not a list of records.
@@ -97,14 +111,25 @@ impl Parts {
         }
     }
 
-    /// The parts, at least one. The last has the statement, if there is one, and the digest.
-    pub fn finish(mut self, statement: Option<Statement>, digest: u64) -> Vec<Part> {
-        self.full.push(Part {
-            statement,
-            digest,
-            ..self.last
-        });
+    /// The parts, at least one.
+    pub fn finish(mut self) -> Vec<Part> {
+        self.full.push(self.last);
         self.full
+    }
+
+    /// The parts, at least one. The last has the statement and the summary.
+    pub fn finish_with(mut self, statement: Statement, summary: Summary) -> Vec<Part> {
+        self.last.statement = Some(statement);
+        self.last.digest = summary.digest;
+        self.last.count = Some(summary.count);
+        self.finish()
+    }
+}
+
+/// For questions and answers, which no payload limits.
+impl Default for Parts {
+    fn default() -> Self {
+        Self::new(usize::MAX)
     }
 }
 
@@ -119,10 +144,10 @@ mod tests {
         let mut parts = Parts::new(20);
         parts.add("names", ["ann", "bob", "zoe"]);
         parts.add("numbers", [7]);
-        let mut parts = parts.finish(Some(Statement::Everything), 5);
+        let mut parts = parts.finish_with(Statement::Everything, Summary { digest: 5, count: 4 });
         let expected = json!([
             {"digest": 0, "names": ["ann", "bob", "zoe"]},
-            {"statement": "everything", "digest": 5, "numbers": [7]},
+            {"statement": "everything", "digest": 5, "count": 4, "numbers": [7]},
         ]);
         assert_eq!(serde_json::to_value(&parts).unwrap(), expected);
         let mut names: Part = serde_json::from_value(json!({"names": ["ann", 1, "bob"], "later": true})).unwrap();

@@ -8,11 +8,12 @@ use std::path::Path;
 use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
-use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
+use bellwether_mesh::records::agreement::{Part, SharedRecords, Summary};
+use bellwether_mesh::records::listing::Listing;
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{Lane, NoAnswer, RegisterState, StoredRegister, Subject, Wire};
+use bellwether_message::Timestamp;
 use bellwether_message::views::{Silence, SilenceChange};
-use bellwether_message::{Source, Timestamp};
 use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
@@ -297,15 +298,15 @@ impl SharedRecords for Records {
     const TOPIC: &'static str = "$bw:silences";
     const EVENT: &'static str = "silences_known";
 
-    fn digest(&self) -> (u64, bool) {
-        self.register.digest()
+    fn summary(&self) -> Summary {
+        self.register.summary()
     }
 
-    fn add_all(&self, parts: &mut Parts) -> u64 {
-        self.register.add_all(parts)
+    fn list(&self, listing: &mut Listing<'_>) {
+        self.register.list(listing);
     }
 
-    fn on_part(&self, part: &mut Part, _from: &Source) {
+    fn learn_part(&self, part: &mut Part) {
         self.change(|known| known.learn(part.take(Known::LIST)));
     }
 }

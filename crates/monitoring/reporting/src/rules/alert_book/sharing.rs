@@ -29,16 +29,35 @@ impl AlertBook {
         records.collect()
     }
 
+    /// The record of one key, for another node.
+    pub(crate) fn share_one(&self, key: &str, now: Duration) -> Option<SharedRecord> {
+        Some(SharedRecord {
+            key: key.to_owned(),
+            record: self.records.get(key)?.clone().with_ages(now),
+        })
+    }
+
+    /// Each key, with a digest of its record by which two nodes find the records in which they differ.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = (&str, Digest)> {
+        self.records.iter().map(|(key, record)| {
+            let mut version = Digest::default();
+            version.text(key);
+            record.add_to(&mut version, self.settings.dedupe_for);
+            // Nodes need not agree on revisions and on alerts that are over, but a node that takes records gets these, too.
+            for raised in &record.raised {
+                version.text(&raised.alert.alert_id);
+                version.number(raised.revision.as_ref().map_or(u64::MAX, |revision| revision.number));
+            }
+            (key.as_str(), version)
+        })
+    }
+
     /// The records that have changed after a [version](Self::version), for another node.
     pub(crate) fn share_since(&self, version: u64, now: Duration) -> Vec<SharedRecord> {
-        let shared = |key: String| {
-            let record = self.records.get(&key)?.clone().with_ages(now);
-            Some(SharedRecord { key, record })
-        };
         self.changed_since(version)
             .into_iter()
             .flatten()
-            .filter_map(shared)
+            .filter_map(|key| self.share_one(&key, now))
             .collect()
     }
 

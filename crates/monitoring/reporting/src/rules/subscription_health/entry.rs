@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use bellwether_message::Timestamp;
+use bellwether_message::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{HealthEvent, HealthState, Observation};
@@ -59,6 +59,17 @@ pub struct SharedHealth {
     pub(super) ms_ago: u64,
     #[serde(flatten)]
     health: Health,
+}
+
+impl SharedHealth {
+    /// A digest of all but the age, by which two nodes find the records in which they differ.
+    pub fn version(&self) -> Digest {
+        let mut version = Digest::default();
+        version.text(&self.store);
+        version.text(&self.subscription);
+        version.text(&serde_json::to_string(&self.health).unwrap_or_default());
+        version
+    }
 }
 
 /// One subscription.

@@ -11,13 +11,15 @@ use bellwether_message::{Epoch, NodeId, Timestamp};
 use proptest::prelude::*;
 
 use crate::rules::alert_book::{
-    Acknowledgement, Alert, AlertBook, AlertSettings, AlertState, AlertView, KEEP_ENDS, Moment, Severity, SharedRecord,
+    Acknowledgement, Alert, AlertBook, AlertSettings, AlertState, AlertView, KEEP_ENDS, Moment, Severity,
 };
 
 const NODES: usize = 3;
 const KEYS: usize = 3;
 /// Within this time all nodes must agree, even if a digest is lost.
 const AGREE_WITHIN: Duration = Duration::from_secs(200);
+const NOTHING: Summary = Summary { digest: 1, count: 0 };
+const SOMETHING: Summary = Summary { digest: 2, count: 1 };
 const STEP: Duration = Duration::from_millis(100);
 const SETTINGS: AlertSettings = AlertSettings {
     dedupe_for: Duration::from_secs(300),
@@ -29,7 +31,8 @@ enum Message {
     Raised(Alert),
     Acknowledged(String, Acknowledgement),
     Cleared(String, Moment),
-    Stated(Statement, u64, Vec<SharedRecord>),
+    /// By the node with this index.
+    Stated(usize, Statement, Summary),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -49,6 +52,7 @@ struct Node {
     members: BTreeSet<(NodeId, Epoch)>,
     book: AlertBook,
     agreement: Agreement,
+    differences: Differences,
     /// Difference of the wall clock.
     clock_ms: i64,
     epoch: u64,
@@ -72,6 +76,21 @@ struct World {
 
 fn own() -> NodeId {
     NodeId::new("m").unwrap()
+}
+
+fn id(index: usize) -> NodeId {
+    NodeId::new(&format!("n{index}")).unwrap()
+}
+
+fn summary(book: &AlertBook) -> Summary {
+    Summary {
+        digest: book.digest(),
+        count: book.len(),
+    }
+}
+
+fn stated(statement: Statement, summary: Summary) -> Part {
+    Parts::default().finish_with(statement, summary).remove(0)
 }
 
 /// A member, `rank` others before it, and one after it in this epoch.
@@ -98,6 +117,7 @@ impl World {
                 members: members(index * TOGETHER, 1),
                 book: AlertBook::new(SETTINGS),
                 agreement: Agreement::default(),
+                differences: Differences::default(),
                 clock_ms,
                 epoch: 0,
                 seq: 0,
@@ -168,21 +188,52 @@ impl World {
             Message::Raised(alert) => node.book.on_raised(alert, now),
             Message::Acknowledged(id, ack) => node.book.on_acknowledged(&id, ack, now),
             Message::Cleared(key, at) => drop(node.book.on_cleared(&key, at, now)),
-            Message::Stated(statement, digest, records) => {
-                for record in records {
-                    let json = serde_json::to_vec(&record).unwrap();
-                    node.book.learn(serde_json::from_slice(&json).unwrap(), now);
-                }
-                let own = node.book.digest();
-                node.agreement.on_statement(statement, digest, own, now);
+            Message::Stated(from, statement, theirs) => {
+                let own = summary(&node.book);
+                node.agreement.on_statement(&stated(statement, theirs), own, false, now);
+                node.differences.on_summary(&id(from), theirs, own, false, now);
             }
         }
+    }
+
+    /// Gives a node the records in which it differs from another.
+    fn transfer(&mut self, from: usize, to: usize) -> Taken {
+        let known = BTreeSet::from_iter(self.nodes[to].book.versions().map(|(_, version)| version.value()));
+        let book = &self.nodes[from].book;
+        let lacking = book.versions().filter(|(_, version)| !known.contains(&version.value()));
+        let records = Vec::from_iter(lacking.map(|(key, _)| book.share_one(key, self.now)));
+        for record in &records {
+            let json = serde_json::to_vec(record).unwrap();
+            self.nodes[to]
+                .book
+                .learn(serde_json::from_slice(&json).unwrap(), self.now);
+        }
+        if records.is_empty() {
+            Taken::Nothing
+        } else {
+            Taken::Records
+        }
+    }
+
+    /// Lets a node take records, if that is due. One transfer in ten fails.
+    fn take_records(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        let Some(Transfer::Take(source)) = node.differences.next(summary(&node.book), self.now) else {
+            return;
+        };
+        let from = (0..NODES).find(|other| id(*other) == source).unwrap();
+        let taken = match self.below(10) {
+            0 => Taken::Interrupted,
+            _ => self.transfer(from, index),
+        };
+        self.nodes[index].differences.on_taken(&source, taken, self.now);
     }
 
     fn restart(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         node.book = AlertBook::new(SETTINGS);
         node.agreement = Agreement::default();
+        node.differences = Differences::default();
         node.epoch += 1;
         node.seq = 0;
         node.backlog.clear();
@@ -206,17 +257,13 @@ impl World {
                 continue;
             }
             node.book.expire(self.now);
-            let digest = node.book.digest();
-            let is_empty = node.book.is_empty();
+            let known = summary(&node.book);
             let members = node.members.clone().into();
-            if let Some(statement) = node.agreement.tick(digest, is_empty, &own(), members, self.now) {
-                let records = match statement {
-                    Statement::Digest => Vec::new(),
-                    _ => node.book.share(self.now),
-                };
+            if let Some(statement) = node.agreement.tick(known, &own(), members, self.now) {
                 self.statements += 1;
-                self.send(index, &Message::Stated(statement, digest, records));
+                self.send(index, &Message::Stated(index, statement, known));
             }
+            self.take_records(index);
         }
     }
 
@@ -290,11 +337,9 @@ impl World {
             Action::Kill(node) => self.restart(node),
             Action::RestartAll => {
                 for stopped in 0..NODES {
-                    // A clean stop waits until the others have received everything.
-                    let node = &self.nodes[stopped];
-                    let (digest, records) = (node.book.digest(), node.book.share(self.now));
+                    // A clean stop gives the others what they lack.
                     for to in (0..NODES).filter(|to| *to != stopped) {
-                        self.apply(to, Message::Stated(Statement::Everything, digest, records.clone()));
+                        self.transfer(stopped, to);
                     }
                     self.restart(stopped);
                 }
@@ -348,11 +393,11 @@ fn in_a_large_mesh_a_question_is_not_repeated_while_that_of_another_node_is_open
     for (rank, has_other_asked, expected) in [(1, true, 3), (80, false, 3), (80, true, 1)] {
         let mut agreement = Agreement::default();
         if has_other_asked {
-            agreement.on_statement(Statement::Question, 1, 1, Duration::ZERO);
+            agreement.on_statement(&stated(Statement::Question, NOTHING), NOTHING, false, Duration::ZERO);
         }
-        let tick = |second| agreement.tick(1, true, &own(), members(rank, 1).into(), TICK * second);
+        let tick = |second| agreement.tick(NOTHING, &own(), members(rank, 1).into(), TICK * second);
         let mut statements = vec![Statement::Question; expected];
-        statements.extend(has_other_asked.then_some(Statement::Everything));
+        statements.extend(has_other_asked.then_some(Statement::Digest));
         assert_eq!(Vec::from_iter((0..20).filter_map(tick)), statements, "rank {rank}");
     }
 }
@@ -360,15 +405,17 @@ fn in_a_large_mesh_a_question_is_not_repeated_while_that_of_another_node_is_open
 #[test]
 fn in_a_large_mesh_the_last_node_answers_although_members_come_and_go() {
     let mut agreement = Agreement::default();
-    // It has been told what the others know.
-    agreement.on_statement(Statement::Everything, 1, 1, Duration::ZERO);
     let tick = |agreement: &mut Agreement, second: u64| {
         // Every five seconds, a member is back in its next epoch.
         let members = members(10 * TOGETHER, second / 5).into();
-        agreement.tick(1, false, &own(), members, Duration::from_secs(second))
+        agreement.tick(SOMETHING, &own(), members, Duration::from_secs(second))
     };
     tick(&mut agreement, 0);
-    agreement.on_statement(Statement::Digest, 2, 1, Duration::ZERO);
+    // The answer to its question.
+    agreement.on_statement(&stated(Statement::Digest, NOTHING), SOMETHING, false, Duration::ZERO);
+    // A node of 0.9.0, so that the answer can be told from other statements.
+    let of_0_9 = serde_json::from_str(r#"{"statement": "digest", "digest": 1}"#).unwrap();
+    agreement.on_statement(&of_0_9, SOMETHING, false, Duration::ZERO);
     let answered_at = (1..60).find(|second| tick(&mut agreement, *second) == Some(Statement::Everything));
     assert_eq!(answered_at, Some(13), "after eleven seconds without a change");
 }
@@ -387,9 +434,45 @@ fn a_newcomer_is_a_member_or_epoch_that_was_not_there_at_the_last_tick() {
     ] {
         seconds += 1;
         let now = Duration::from_secs(seconds);
-        let published = agreement.tick(1, is_empty, &own(), members(rank, epoch).into(), now);
+        let known = if is_empty { NOTHING } else { SOMETHING };
+        let published = agreement.tick(known, &own(), members(rank, epoch).into(), now);
         assert_eq!(agreement.has_newcomer(), has_newcomer, "{seconds}");
-        let is_greeted = published == Some(Statement::Everything);
+        // Otherwise a node publishes its summary only at a tick without a change.
+        let is_greeted = has_newcomer && published == Some(Statement::Digest);
         assert_eq!(is_greeted, has_newcomer && !is_empty, "{seconds}");
+    }
+}
+
+#[test]
+fn all_records_are_published_only_for_a_node_of_0_9_0_that_differs() {
+    for (heard, is_published) in [
+        (&[r#"{"statement": "digest", "digest": 1, "count": 0}"#][..], false),
+        (&[r#"{"statement": "question", "digest": 1, "count": 0}"#], false),
+        (&[r#"{"statement": "question", "digest": 2}"#], false),
+        (&[r#"{"statement": "question", "digest": 1}"#], true),
+        (&[r#"{"statement": "everything", "digest": 1}"#], true),
+        // The summary of another node gives it no records, but all the records of that node do.
+        (
+            &[
+                r#"{"statement": "digest", "digest": 1}"#,
+                r#"{"statement": "digest", "digest": 2, "count": 1}"#,
+            ],
+            true,
+        ),
+        (
+            &[
+                r#"{"statement": "digest", "digest": 1}"#,
+                r#"{"statement": "everything", "digest": 2}"#,
+            ],
+            false,
+        ),
+    ] {
+        let mut agreement = Agreement::without_questions();
+        for part in heard {
+            agreement.on_statement(&serde_json::from_str(part).unwrap(), SOMETHING, false, Duration::ZERO);
+        }
+        let tick = |second| agreement.tick(SOMETHING, &own(), members(0, 1).into(), TICK * second);
+        let published = (0..100).filter_map(tick).filter(|it| *it == Statement::Everything);
+        assert_eq!(published.count(), usize::from(is_published), "{heard:?}");
     }
 }
