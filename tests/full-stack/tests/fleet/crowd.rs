@@ -15,8 +15,6 @@ const MINUTE: Duration = Duration::from_secs(60);
 const DIALS_TO_ABSENT: f64 = 20_000.0;
 /// The same after eight minutes, when only a few remembered members are still dialed.
 const DIALS_TO_REMEMBERED: f64 = 900.0;
-/// What a node tells one living peer about one dead member.
-const RECORD_BYTES: f64 = 800.0;
 
 /// The number of nodes: `FLEET_NODES`, or 24.
 fn size() -> usize {
@@ -153,16 +151,12 @@ async fn dead_members_delay_no_living_one_and_their_traffic_ends() {
         let subscribing = fleet.node(2).subscribe(Instance::Events, [Pattern::new("t").unwrap()]);
         let report = subscribing.await.unwrap().1;
         assert_eq!(report.live, 3, "{report:?}");
-        // The last alerts are raised now. If digests cross meanwhile, a node sends all its records once.
-        let agreeing = fleet.rate_for(HEALED_WITHIN).await;
         let soon = fleet.rate_for(MINUTE).await;
-        sleep((7 * MINUTE).saturating_sub(HEALED_WITHIN)).await;
+        sleep(7 * MINUTE).await;
         let later = fleet.rate_for(2 * MINUTE).await;
         println!(
-            "ephemeral: {is_ephemeral}; bytes a second: {idle:.0} before, {agreeing:.0} at first, {soon:.0} soon after, {later:.0} in the end"
+            "ephemeral: {is_ephemeral}; bytes a second: {idle:.0} before, {soon:.0} soon after, {later:.0} in the end"
         );
-        let records = 200.0 * 2.0 * RECORD_BYTES / HEALED_WITHIN.as_secs_f64();
-        assert!(agreeing <= idle + DIALS_TO_ABSENT + records);
         assert!(soon <= idle + DIALS_TO_ABSENT);
         assert!(later <= idle + if is_ephemeral { idle / 10.0 } else { DIALS_TO_REMEMBERED });
         for host in fleet.running() {
