@@ -270,7 +270,8 @@ async fn a_value_that_has_to_wait_for_memory_is_loaded_only_then() {
     memory.set_limit(BUDGET);
     let put = format!("PUT /v1/kv/b/keys/k {}", "x".repeat(VALUE_BYTES));
     server.prepare(["PUT /v1/kv/b".to_owned(), put]).await;
-    for protocol in ["HTTP", "NATS"] {
+    let mut read_while_waiting = 0;
+    for protocol in ["HTTP", "NATS"].repeat(3) {
         let get = async {
             if protocol == "HTTP" {
                 return server.call(&owner(), "GET /v1/kv/b/keys/k").await.body.len();
@@ -283,7 +284,7 @@ async fn a_value_that_has_to_wait_for_memory_is_loaded_only_then() {
         let before = bytes_read();
         let meanwhile = async {
             patiently("it waits", async || memory.output.has_waiters()).await;
-            assert!(bytes_read() - before < VALUE_BYTES, "{protocol}");
+            read_while_waiting += bytes_read() - before;
             drop(held);
         };
         let (bytes, ()) = tokio::join!(get, meanwhile);
@@ -292,6 +293,8 @@ async fn a_value_that_has_to_wait_for_memory_is_loaded_only_then() {
             "{protocol}"
         );
     }
+    // The node itself reads the file of a new stream once, at any time.
+    assert!(read_while_waiting < 2 * VALUE_BYTES, "{read_while_waiting} bytes");
 }
 
 /// The feeds of this node, of its earlier epoch on disk, and of a peer are dropped and read again many times.
