@@ -52,7 +52,7 @@ impl Stall {
         }
     }
 
-    /// Whether it has lasted so long that the client is stalled.
+    /// Whether the client has taken nothing for long enough to count as stalled.
     #[inline]
     pub(crate) fn is_stalled(&self) -> bool {
         self.0.as_ref().is_some_and(Begun::is_stalled)

@@ -189,7 +189,7 @@ fn add_waiter(queues: &mut Vec<Queue>, need: Need, waiter: Waiter) {
         let waiters = VecDeque::from([waiter]);
         return queues.push(Queue { need, waiters });
     };
-    // Those that have given up in the middle would otherwise stay for as long as their neighbours wait.
+    // Waiters that have given up in the middle would otherwise stay for as long as their neighbours wait.
     if waiters.len() == waiters.capacity() {
         waiters.retain(|waiter| !waiter.granted.is_closed());
         waiters.reserve(waiters.len());

@@ -116,7 +116,8 @@ impl Exchange {
 /// long as the oldest.
 #[cold]
 fn shed(state: &State, is_enough: impl Fn() -> bool) -> u64 {
-    let (mut lost, mut unread_for) = (0, u64::MAX);
+    let mut lost = 0;
+    let mut unread_for = u64::MAX;
     while unread_for > 0 && !is_enough() {
         let of_group = |group| Some((PatternGroup::lock(group).ring.longest_unread()?, group));
         let mut behind = Vec::from_iter(state.all_groups().map(Arc::as_ref).filter_map(of_group));

@@ -124,7 +124,7 @@ impl Need {
         used < self.ceiling(size, self.overdraft.max(least))
     }
 
-    /// Of those that wait and fit, the highest is served first.
+    /// Among the waiters that fit, the highest rank is served first.
     pub fn rank(self) -> usize {
         self.ceiling(PARTS * PARTS, self.overdraft)
     }

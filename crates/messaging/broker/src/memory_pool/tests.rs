@@ -22,7 +22,8 @@ fn poll<T>(future: &mut Pin<Box<impl Future<Output = T>>>) -> Poll<T> {
 #[test]
 fn waiters_are_served_in_order_whether_or_not_they_are_polled() {
     let pool = pool();
-    let (mut first, _second) = (pool.count(500), pool.count(50));
+    let mut first = pool.count(500);
+    let _second = pool.count(50);
     assert_eq!(pool.used(), 100, "one holder counts for half");
     let [mut gone, mut idle, mut next, mut last] = [10, 20, 30, 1].map(|bytes| Box::pin(pool.reserve(bytes)));
     for waiter in [&mut gone, &mut idle, &mut next, &mut last] {
