@@ -37,6 +37,13 @@ impl Digest {
         self.0
     }
 
+    /// Spreads a digest over all bits, by the last step of SplitMix64. The last bytes hardly change the upper bits of FNV.
+    pub fn spread(digest: u64) -> u64 {
+        let mixed = (digest ^ (digest >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
     fn add(&mut self, bytes: impl IntoIterator<Item = u8>) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(PRIME);
@@ -56,5 +63,7 @@ mod tests {
         let mut digest = Digest::default();
         digest.text("a");
         assert_eq!(digest.value(), Digest::of(*b"\x01\0\0\0\0\0\0\0a"));
+        // The first output of SplitMix64 with the seed 0.
+        assert_eq!(Digest::spread(0x9e37_79b9_7f4a_7c15), 0xe220_a839_7b1d_cdaf);
     }
 }

@@ -18,7 +18,9 @@ impl Listing<'_> {
     /// agree, such as ages. `record` is only called if the record is sent.
     pub fn add<T: Serialize>(&mut self, list: &str, mut version: Digest, record: impl FnOnce() -> T) {
         version.text(list);
-        if (self.wants)(spread(version.value()), self.parts) {
+        // Fingerprints are sorted by their first bits and summed up, but the digests of similar records are similar.
+        let fingerprint = Digest::spread(version.value());
+        if (self.wants)(fingerprint, self.parts) {
             self.parts.add(list, [record()]);
         }
     }
@@ -85,12 +87,4 @@ pub(crate) fn add_all(records: &impl SharedRecords, parts: &mut Parts) {
 fn list(records: &impl SharedRecords, parts: &mut Parts, mut wants: impl FnMut(u64, &Parts) -> bool) {
     let wants = &mut wants;
     records.list(&mut Listing { wants, parts });
-}
-
-/// The last step of SplitMix64. Fingerprints are sorted by their first bits and summed up, but the digests of similar records are
-/// similar. Nodes of different versions compare the results.
-fn spread(digest: u64) -> u64 {
-    let mixed = (digest ^ (digest >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }

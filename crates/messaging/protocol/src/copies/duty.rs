@@ -19,12 +19,8 @@ pub fn holders<'a>(origin: &NodeId, members: impl IntoIterator<Item = &'a NodeId
 
 /// Weight of a node as a holder of another's feeds. It must never change: nodes of all versions choose by it.
 fn weight(origin: &NodeId, holder: &NodeId) -> u64 {
-    // FNV-1a, then the finalizer of SplitMix64, since the last bytes hardly change the upper bits of FNV.
     let names = origin.as_str().bytes().chain([0]).chain(holder.as_str().bytes());
-    let hash = Digest::of(names);
-    let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^ (hash >> 31)
+    Digest::spread(Digest::of(names))
 }
 
 /// A node's duty towards its copy of another node's feeds.
