@@ -199,7 +199,14 @@ impl Removed {
     /// [`TooManyPurges`]
     pub fn check(&self, purge: &Purge) -> Result<(), TooManyPurges> {
         let Some(pattern) = &purge.pattern else {
-            let is_full = purge.from.is_some() && self.single.ranges() >= MAX_PURGES;
+            // A purge next to removed messages takes no space. Without these, a queue at the limit could never shrink.
+            let adds_range = purge.from.is_some_and(|from| {
+                let has_neighbour = self
+                    .single
+                    .overlaps(from.saturating_sub(1), purge.through.saturating_add(1));
+                from > self.through + 1 && !has_neighbour
+            });
+            let is_full = adds_range && self.single.ranges() >= MAX_PURGES;
             return if is_full { Err(TooManyPurges) } else { Ok(()) };
         };
         let is_full = !self.has_space_for([pattern.as_str()]);
@@ -367,6 +374,18 @@ mod tests {
         removed.add(purge("", MAX_PURGES as u64));
         assert_eq!(removed.check(&purge("b:*", 9)), Ok(()));
         assert_eq!(removed.purges().count(), 1);
+    }
+
+    #[test]
+    fn at_the_limit_of_ranges_messages_next_to_removed_ones_can_be_removed() {
+        let single = |number| Purge::between((number, number));
+        let last = 2 * MAX_PURGES as u64;
+        let mut removed = Removed::default();
+        removed.extend((2..=last).step_by(2).map(single));
+        assert_eq!(removed.check(&single(last + 2)), Err(TooManyPurges));
+        for number in [1, 3, last + 1] {
+            assert_eq!(removed.check(&single(number)), Ok(()));
+        }
     }
 
     #[test]
