@@ -21,7 +21,7 @@ use crate::context::NodeContext;
 use crate::questions::{AWAY_WITHIN, ELECTED_WITHIN};
 use crate::requests::{SetStreamError, StreamError, StreamInfo};
 use crate::rules::election::is_majority;
-use crate::rules::{Definition, Definitions, Protections, StreamId, StreamName, StreamSettings};
+use crate::rules::{Definition, Definitions, RemovedWhen, StreamId, StreamName, StreamSettings};
 
 /// The definitions of all streams of the mesh, as far as this node knows them.
 #[derive(Debug)]
@@ -192,20 +192,16 @@ impl Directory {
         })
     }
 
-    /// The streams of this node with the retention `interest`, and their terms.
-    pub fn following_interest(&self) -> Vec<(StreamId, u64)> {
-        // The search for the word comes first: parsing the JSON of every stream at each change would take too long.
-        let follows = |settings: &StreamSettings| {
-            settings.extra.as_ref().is_some_and(|extra| extra.contains("interest"))
-                && Protections::of(settings).follows_interest
-        };
+    /// The streams of this node that remove messages because of their work groups, with their terms.
+    pub fn following_groups(&self) -> Vec<(StreamId, u64, RemovedWhen)> {
         self.with_table(|table| {
             let own = table
                 .definitions
                 .present()
                 .filter(|known| known.home == *self.node.own());
-            let following = own.filter(|known| !known.is_branch && known.settings.as_ref().is_some_and(follows));
-            following.map(|known| (known.id, known.term)).collect()
+            own.filter(|known| !known.is_branch)
+                .filter_map(|known| Some((known.id, known.term, RemovedWhen::of(known.settings.as_ref()?)?)))
+                .collect()
         })
     }
 

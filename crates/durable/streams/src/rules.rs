@@ -73,7 +73,7 @@ pub use self::overlap::overlap;
 pub use self::position::{Lineage, Removal};
 pub(crate) use self::problems::{Examined, Measured, Outage, Space};
 pub use self::problems::{ProblemKind, ProblemLevel, StreamProblem};
-pub use self::protections::{Protected, Protections};
+pub use self::protections::{Protected, Protections, RemovedWhen};
 pub(crate) use self::quorum::Quorum;
 pub use self::ranges::Ranges;
 pub use self::removed::{Erasures, MAX_PURGES, Purge, Removed, TooManyPurges};

@@ -5,6 +5,7 @@
 //! - [`pool`]: the part of a node with workers. It takes as many jobs as they can hold.
 //! - [`demand`], [`calls`] and [`frame`]: the messages between both.
 //! - [`definitions`]: which groups there are.
+//! - `queue`: which messages a stream with `when_done: remove` removes.
 //! - [`record`]: the state of an origin on disk.
 //! - [`letters`] and [`packed`]: dead letters and waiting messages of instances in memory, for the disk.
 //!
@@ -18,6 +19,7 @@ pub mod frame;
 pub mod letters;
 pub mod packed;
 pub mod pool;
+pub(crate) mod queue;
 pub mod record;
 
 mod ahead;

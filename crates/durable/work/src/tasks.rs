@@ -11,6 +11,8 @@ mod letters;
 mod origins;
 mod own_work;
 mod questions;
+mod queue;
+mod retention;
 mod source;
 mod takers;
 mod tally;

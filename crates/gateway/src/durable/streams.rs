@@ -96,8 +96,8 @@ list_routes! {
     /// nodes that vote.
     /// What `GET` returns can be sent back: the state in it is ignored, and default copies stay so unless `copies` is changed.
     /// A stream keeps its `copies` and `when_full` if they are left out. `changed` has each setting before and after.
-    /// All other settings that are left out return to their defaults. With `when_done` set to `remove`, give each work
-    /// group its own topics, since the first group that finishes a message removes it. A node that has not joined its
+    /// All other settings that are left out return to their defaults. With `when_done` set to `remove`, a message is
+    /// removed once every work group that matches it is done; without such a group, it stays. A node that has not joined its
     /// mesh answers `not_joined`, unless `home` names that node.
     /// ?home text (host2) - the node that is to keep a new stream, in place of this one
     /// body {instance: Instance, patterns: text (orders:*)[], max_age_ms?: count|text (365d)|null,

@@ -5,6 +5,7 @@ mod cost;
 mod in_memory;
 mod over;
 mod pauses;
+mod queues;
 mod storage;
 mod streams;
 

@@ -59,7 +59,6 @@ impl Workload for Queue {
             settings.when_done = WhenDone::Remove;
             self.copies.create(home, &self.stream, settings).await?;
             let mut settings = GroupSettings::of_stream(self.stream.clone());
-            // Only such a group removes, after a restart, what it had finished but not yet removed.
             settings.begin = GroupBegin::Earliest;
             (settings.ack_wait, settings.max_deliveries) = (ACK_WAIT, MAX_DELIVERIES);
             if self.are_hosts_replaced {

@@ -124,7 +124,8 @@ struct Limits {
     /// refused [default: remove-oldest]
     #[arg(long, value_name = "ACTION", value_parser = ["remove-oldest", "refuse"])]
     when_full: Option<String>,
-    /// What happens to an event once a work group is done with it: a stream that removes it is a queue [default: keep]
+    /// What happens to an event once every work group that matches it is done: a stream that removes it is a queue
+    /// [default: keep]
     #[arg(long, value_name = "ACTION", value_parser = ["keep", "remove"])]
     when_done: Option<String>,
     /// Number of other nodes that keep a copy, up to 4; an append waits for half of them, rounded up. A new stream gets 2

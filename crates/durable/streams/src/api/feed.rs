@@ -191,6 +191,21 @@ impl StreamFeed {
         self.stream.with_state(removes)
     }
 
+    /// The numbers among these whose messages the stream may still have.
+    pub fn kept_among(&self, numbers: &Ranges) -> Ranges {
+        let last = self.stream.stored.borrow().last;
+        self.stream
+            .with_state(|state| state.removed.others_among(numbers.within(1, last)))
+    }
+
+    /// Whether this node has started so recently that it may not know the work groups that were created while it was away.
+    pub fn may_have_unknown_groups(&self) -> bool {
+        let node = &self.stream.node;
+        let created_at = self.stream.copying.definition.borrow().created_at;
+        let age = node.broker.timestamp().since(created_at);
+        node.uptime() < GROUPS_KNOWN_AFTER.min(age)
+    }
+
     /// The numbers that are to be removed unless a group needs them. None unless the stream has the retention `interest`.
     pub fn kept_for_interest(&self) -> Vec<(u64, u64)> {
         let (stream, node) = (&self.stream, &self.stream.node);

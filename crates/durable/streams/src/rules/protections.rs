@@ -168,6 +168,30 @@ pub enum Protected {
     },
 }
 
+/// When a stream removes a message because of its work groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RemovedWhen {
+    /// A group has done it, and no group needs it: the stream is a queue.
+    Done,
+    /// No group needs it: the retention `interest`.
+    Unneeded,
+}
+
+impl RemovedWhen {
+    /// `None` if work groups remove nothing from a stream with these settings.
+    pub fn of(settings: &StreamSettings) -> Option<Self> {
+        // The search for the word comes first: parsing the JSON of every stream at each change would take too long.
+        let may_follow_interest = settings.extra.as_ref().is_some_and(|extra| extra.contains("interest"));
+        match settings.when_done {
+            WhenDone::Remove => (!Protections::of(settings).is_sealed).then_some(Self::Done),
+            WhenDone::Keep if may_follow_interest => {
+                Protections::of(settings).follows_interest.then_some(Self::Unneeded)
+            }
+            WhenDone::Keep => None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use bellwether_message::{Instance, Pattern, Topic};

@@ -51,7 +51,7 @@ pub struct StreamSettings {
     /// What happens to an append that would exceed `max_bytes` or `max_messages`.
     #[serde(default)]
     pub when_full: WhenFull,
-    /// What happens to a message once a work group is done with it.
+    /// What happens to a message once the work groups are done with it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub when_done: WhenDone,
     /// Number of other nodes that keep a copy, up to [`MAX_COPIES`]. An append is answered once half of them have it,
@@ -83,14 +83,15 @@ pub enum WhenFull {
     Refuse,
 }
 
-/// What happens to a message of a stream once a work group is done with it.
+/// What happens to a message of a stream once the work groups are done with it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WhenDone {
     /// It stays.
     #[default]
     Keep,
-    /// It is removed: the stream is a queue.
+    /// It is removed once every work group that matches it is done: the stream is a queue. A message that no group has done
+    /// stays.
     Remove,
 }
 

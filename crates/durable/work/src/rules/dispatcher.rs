@@ -11,6 +11,7 @@ mod dead_letters;
 mod ends;
 mod handing_out;
 mod outcomes;
+mod queue;
 mod reading;
 mod removing;
 mod storing;
@@ -22,7 +23,6 @@ use std::time::Duration;
 
 use bellwether_message::views::{GroupFigures, GroupProgress};
 use bellwether_message::{Envelope, NodeId, Place, Segment, Source, Timestamp};
-use bellwether_streams::Ranges;
 
 pub use self::beginning::{Since, Start};
 use self::changing::Earlier;
@@ -38,10 +38,11 @@ use crate::rules::job_times::JobTimes;
 use crate::rules::now::Now;
 use crate::rules::pause::Pause;
 use crate::rules::progress::Progress;
+use crate::rules::queue::Candidates;
 use crate::rules::record::{Changes, Delivered};
 use crate::rules::ring_map::RingMap;
 use crate::rules::selection::Selection;
-use crate::rules::settings::{GroupBegin, GroupSettings};
+use crate::rules::settings::GroupSettings;
 
 /// Hands out the messages of one node to the workers of one group.
 #[derive(Debug)]
@@ -83,8 +84,6 @@ pub struct Dispatcher {
     buried: BTreeSet<u64>,
     /// Without a stream: the newest dead letters in an instance on disk, until they were sent again and have ended.
     letters: BTreeSet<Place>,
-    /// Whether a queue keeps the messages of dead letters, until these were sent again and are done.
-    keeps_dead: bool,
     /// Dead letters that were sent again, and have ended since the last call.
     resolved: Vec<Place>,
     /// How jobs of a step have ended since the last call, by their numbers.
@@ -112,8 +111,11 @@ pub struct Dispatcher {
     ahead: Ahead,
     counts: GroupFigures,
     times: JobTimes,
-    /// Numbers of the messages of a stream that are done since the last call. `None` if nobody asks for them.
-    finished: Option<Ranges>,
+    /// Messages that its queue may be able to remove, since the last call. `None` without a queue.
+    candidates: Option<Candidates>,
+    /// Up to this number of a stream, a settled message on the group's topics may have been left out, and not done: it was
+    /// before the group's beginning, or the group had other patterns. It is stored.
+    left_out_last: u64,
     /// Highest number that was handed out of a stream, and the number of deliveries.
     handed_out_last: u64,
     deliveries: u64,
@@ -211,7 +213,6 @@ impl Dispatcher {
             dead: VecDeque::new(),
             buried: BTreeSet::new(),
             letters: BTreeSet::new(),
-            keeps_dead: false,
             resolved: Vec::new(),
             ends: Vec::new(),
             kept_ends: BTreeMap::new(),
@@ -227,7 +228,8 @@ impl Dispatcher {
             ahead: Ahead::default(),
             counts: GroupFigures::default(),
             times: JobTimes::default(),
-            finished: None,
+            candidates: None,
+            left_out_last: 0,
             handed_out_last: 0,
             deliveries: 0,
             finished_last: 0,
@@ -241,58 +243,6 @@ impl Dispatcher {
     /// The settings in force.
     pub fn settings(&self) -> &GroupSettings {
         &self.settings
-    }
-
-    /// Collects the numbers of messages that are done, for a stream that removes them. `begins`: the group may have ended
-    /// before the last ones were removed, and has had its settings from the beginning. `keeps_dead`: the messages
-    /// of dead letters are left out, until these were sent again and are done.
-    pub fn collect_finished(&mut self, begins: bool, keeps_dead: bool) {
-        self.keeps_dead = keeps_dead;
-        let (begin, settled, _) = self.progress.parts();
-        let GroupSettings {
-            patterns,
-            after,
-            newest_through,
-            begin: first,
-            ..
-        } = &self.settings;
-        // Only a group that selects every message has worked on all that it has settled. Any other group has also
-        // settled messages that it left out, and the stream must not remove those.
-        let is_all = patterns.is_empty() && after.unwrap_or_default() == 0 && newest_through.is_none();
-        let known = settled
-            .get(&begin.epoch)
-            .filter(|_| begins && is_all && *first == GroupBegin::Earliest);
-        let finished = self.finished.get_or_insert_default();
-        known
-            .into_iter()
-            .flat_map(Ranges::iter)
-            .for_each(|(first, last)| finished.insert(first, last));
-        if known.is_some() && keeps_dead {
-            self.buried.iter().for_each(|number| finished.remove(*number));
-        }
-    }
-
-    /// Collects no more: the stream keeps what is done.
-    pub fn stop_collecting(&mut self) {
-        self.finished = None;
-    }
-
-    /// Whether messages are done that were not [taken](Self::take_finished).
-    pub fn has_finished(&self) -> bool {
-        self.finished.as_ref().is_some_and(|finished| !finished.is_empty())
-    }
-
-    /// Remembers that a message of a stream needs no more work.
-    fn note_finished(&mut self, place: Place) {
-        let is_removed = place.epoch == Place::FIRST.epoch && !(self.keeps_dead && self.buried.contains(&place.seq));
-        if let Some(finished) = self.finished.as_mut().filter(|_| is_removed) {
-            finished.insert(place.seq, place.seq);
-        }
-    }
-
-    /// Takes the numbers of the messages that are done.
-    pub fn take_finished(&mut self) -> Ranges {
-        self.finished.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Time for an answer, the longest if it depends on the delivery.

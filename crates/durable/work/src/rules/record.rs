@@ -53,6 +53,8 @@ pub enum Record {
     Ended(u64, JobEnd),
     /// Whether the dead letter at this place, in an instance on disk, is open. False once it was sent again, and has ended.
     Letter(Place, bool),
+    /// Up to this number of a stream, `Done` may include messages on the group's topics that no worker has had.
+    LeftOutLast(u64),
 }
 
 impl Record {
@@ -75,7 +77,12 @@ impl Record {
             | Self::EarlierPatterns(Place { epoch, .. }, _)
             | Self::Letter(Place { epoch, .. }, _)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
-            Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) | Self::Ended(..) => {}
+            Self::AwaitsEarlier
+            | Self::Dead(..)
+            | Self::Selection(_)
+            | Self::FinishedLast(_)
+            | Self::Ended(..)
+            | Self::LeftOutLast(_) => {}
         }
         self
     }
@@ -237,6 +244,7 @@ pub struct Restored {
     pub(crate) ends: BTreeMap<u64, JobEnd>,
     pub(crate) selection: Option<u64>,
     pub(crate) finished_last: u64,
+    pub(crate) left_out_last: Option<u64>,
     /// Patterns from before changes, by the last message to which they apply.
     pub(crate) earlier: BTreeMap<Place, Vec<Pattern>>,
 }
@@ -298,6 +306,7 @@ impl Restored {
                 }
                 Record::Selection(digest) => this.selection = Some(digest),
                 Record::FinishedLast(number) => this.finished_last = this.finished_last.max(number),
+                Record::LeftOutLast(number) => this.left_out_last = this.left_out_last.max(Some(number)),
                 Record::EarlierPatterns(through, patterns) => {
                     let patterns = patterns.iter().filter_map(|pattern| Pattern::new(pattern).ok());
                     this.earlier.insert(through, patterns.collect());
@@ -336,7 +345,7 @@ mod tests {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 14] = [
+        let records: [(Record, &[u8]); 15] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
@@ -354,6 +363,7 @@ mod tests {
             (Record::Ended(2, JobEnd::GivenUp("r".into())), b"\x0a\x02\x01\x01r"),
             (Record::Ended(2, JobEnd::Failed("r".into())), b"\x0a\x02\x02\x01r"),
             (Record::Ended(2, JobEnd::Unanswered("r".into())), b"\x0a\x02\x03\x01r"),
+            (Record::LeftOutLast(9), b"\x0c\x09"),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);

@@ -77,9 +77,14 @@ impl Selection {
             && self.by_content.as_ref().is_none_or(|selects| selects(envelope))
     }
 
+    /// The patterns by which a stream selects the messages; empty for all.
+    pub(crate) fn patterns_of_stream(&self) -> &[Pattern] {
+        self.of_stream.as_deref().unwrap_or_default()
+    }
+
     /// Whether a stream would select the messages on a topic.
     pub(crate) fn has_topic_of_stream(&self, topic: &str) -> bool {
-        let patterns = self.of_stream.as_deref().unwrap_or_default();
+        let patterns = self.patterns_of_stream();
         patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(topic))
     }
 

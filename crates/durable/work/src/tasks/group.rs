@@ -2,12 +2,13 @@
 
 mod confirming;
 mod in_memory;
+mod queue;
 mod reading;
 mod takers;
 mod workers;
 
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ pub(super) use self::takers::ToTaker;
 use super::disk::Disk;
 use super::groups::Steps;
 use super::origins::Origins;
+use super::queue::Inbox;
 use crate::rules::demand::OtherZones;
 use crate::rules::dispatcher::{Dispatcher, HandedOut, MessageOutcome, Start};
 use crate::rules::pool::Pool;
@@ -98,6 +100,8 @@ pub(super) struct State {
     /// Whether the group has worked on all messages that it has passed: it began with the first one, and has not changed
     /// since.
     pub(super) is_unchanged: bool,
+    /// Takes the candidates for removal, if its stream is a queue.
+    queue: Weak<Inbox>,
     /// Whether a worker has connected, at any node, since this node started the group.
     pub(super) has_had_worker: bool,
     /// Whether its progress is stored.
@@ -170,6 +174,7 @@ impl Group {
             has_begun: false,
             change,
             is_unchanged,
+            queue: Weak::new(),
             has_had_worker: false,
             is_on_disk: false,
             tallied: 0,
@@ -305,6 +310,10 @@ impl Group {
                 let selection = (self.node.select)(&GroupSettings::new(self.instance, patterns.clone()));
                 state.dispatcher.add_earlier(through, patterns, selection);
             }
+            // The state of an earlier release does not say what was left out. Such a group has left out nothing.
+            if state.is_unchanged && state.dispatcher.settings().patterns.is_empty() {
+                restored.left_out_last.get_or_insert(0);
+            }
             state.dispatcher.restore(restored);
             let store = self.node.broker.store(self.instance);
             let may_get_earlier = store.is_some_and(|store| store.may_get_more());
@@ -330,7 +339,6 @@ impl Group {
                 None => state.last_records(),
             };
             state.dispatcher.rewind(start);
-            state.dispatcher.stop_collecting();
             (state.dispatcher.lacks_majority, state.is_reported) = (false, false);
             state.start = Some((start, false));
             (state.next, state.has_begun, state.term) = (Place::FIRST, false, term);

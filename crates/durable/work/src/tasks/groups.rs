@@ -8,7 +8,7 @@ mod running;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -27,6 +27,7 @@ use super::LOG_TARGET;
 use super::disk::Disk;
 use super::group::{Group, Surroundings};
 use super::origins::Origins;
+use super::queue::Inbox;
 use super::{origins, takers};
 use crate::rules::definitions::Definitions;
 use crate::rules::dispatcher::JobEnd;
@@ -80,6 +81,10 @@ struct Table {
     to_publish: BTreeSet<GroupName>,
     /// Groups whose definition is not on disk yet.
     to_store: BTreeSet<GroupName>,
+    /// The inboxes of the queues whose home is this node.
+    inboxes: BTreeMap<StreamId, Weak<Inbox>>,
+    /// Whether another node has had the same groups, since this node started.
+    has_agreed: bool,
     is_stopping: bool,
 }
 
@@ -165,7 +170,7 @@ impl Groups {
         }
         let (following, removing) = (
             this.clone().follow_streams(),
-            this.clone().follow_interest(supervisor.clone()),
+            this.clone().follow_retention(supervisor.clone()),
         );
         supervisor.spawn_forever("work groups of streams", async move {
             tokio::join!(following, removing);

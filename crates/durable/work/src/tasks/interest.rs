@@ -1,20 +1,17 @@
 //! Removes the messages that no group needs from streams with the retention `interest`, at their home.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, Mesh, Subject, Supervisor};
+use bellwether_mesh::{Lane, Mesh, Subject};
 use bellwether_streams::{Ranges, StreamId, StreamName};
 use tokio::time::sleep;
 
 use super::LOG_TARGET;
 use super::groups::Groups;
+use super::retention::AGAIN_AFTER;
 
 /// Pause between two rounds for one stream. A round without anything to remove touches no file.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Pause after a round that has failed.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// Asks the home for a round. The answer is whether it has succeeded.
 const REMOVE: Subject<StreamName, bool> = Subject::new("stream_interest", Lane::Urgent).within(Duration::from_secs(2));
 
@@ -42,34 +39,9 @@ impl Groups {
         }
     }
 
-    /// Runs a task for each such stream of this node, for as long as the node runs: one that waits for its copies must
-    /// not hold up the others.
-    pub(super) async fn follow_interest(self, supervisor: Supervisor) {
-        let directory = self.streams().directory();
-        let mut changes = directory.changes();
-        // Each task has a weak reference to its entry in this map, and ends once the entry is dropped.
-        let mut running: BTreeMap<(StreamId, u64), Arc<()>> = BTreeMap::new();
+    /// Removes messages until the future is dropped.
+    pub(super) async fn keep_removing_unneeded(&self, id: StreamId, term: u64) {
         loop {
-            changes.borrow_and_update();
-            let mut before = std::mem::take(&mut running);
-            for (id, term) in directory.following_interest() {
-                let entry = before.remove(&(id, term)).unwrap_or_else(|| {
-                    let entry = Arc::new(());
-                    let removing = self.clone().keep_removing(id, term, Arc::downgrade(&entry));
-                    supervisor.spawn("retention of a stream", removing);
-                    entry
-                });
-                running.insert((id, term), entry);
-            }
-            drop(before);
-            if changes.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
-    }
-
-    async fn keep_removing(self, id: StreamId, term: u64, entry: Weak<()>) {
-        while entry.strong_count() > 0 {
             let has_succeeded = self.remove_unneeded_here(id, term).await;
             sleep(if has_succeeded { INTERVAL } else { AGAIN_AFTER }).await;
         }

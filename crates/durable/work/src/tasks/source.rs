@@ -4,10 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use bellwether_message::{Envelope, Place, Timestamp};
-use bellwether_streams::{Ranges, StreamFeed, StreamPart};
+use bellwether_streams::{StreamFeed, StreamPart};
 use tokio::time::{Instant, sleep_until};
 
-use super::LOG_TARGET;
 use super::feed::{OwnFeeds, Part};
 use super::group::Group;
 
@@ -17,8 +16,6 @@ const COUNTED_MESSAGES: usize = 256;
 /// Time for which counting holds up nobody, and the pause after a longer one: this many times as long as it took.
 const QUICK_COUNT: Duration = Duration::from_millis(20);
 const COUNT_PAUSE: u32 = 20;
-/// Pause before messages are removed again that could not be removed.
-const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// Shortest pause between two searches for jobs whose messages were removed. A stream with limits removes one with each
 /// append. No such job is handed out meanwhile.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -39,11 +36,6 @@ pub(super) enum Source {
 pub(super) struct GroupStream {
     next: Place,
     feed: Option<StreamFeed>,
-    /// Whether what was done before the start is removed.
-    has_removed: bool,
-    /// Messages that are done and could not be removed yet, and when to try again.
-    left: Ranges,
-    remove_at: Option<Instant>,
     /// When messages may be counted again, after a count that took long; and whether there is something to count.
     count_at: Option<Instant>,
     is_uncounted: bool,
@@ -63,9 +55,6 @@ impl Source {
             Some(_) => Self::Stream(Box::new(GroupStream {
                 next,
                 feed: None,
-                has_removed: false,
-                left: Ranges::default(),
-                remove_at: None,
                 count_at: None,
                 is_uncounted: false,
                 search_at: Instant::now(),
@@ -205,43 +194,13 @@ impl Source {
         }
     }
 
-    /// Removes what is done, if the stream is a queue.
-    pub(super) async fn remove_done(&mut self, group: &Group) {
-        let Self::Stream(stream) = self else { return };
-        if stream.feed.is_some() {
-            // Open the stream again if it has ended here. If that fails, so does the removal below, which is then tried
-            // again.
+    /// Opens the stream again if it has ended here.
+    pub(super) async fn reopen(&mut self, group: &Group) {
+        if let Self::Stream(stream) = self
+            && stream.feed.is_some()
+        {
+            // If that fails, so does the next read, which is then tried again.
             let _ = stream.open(group).await;
-        }
-        if stream.feed.as_ref().is_some_and(|feed| !feed.removes_done()) {
-            return group.lock().dispatcher.stop_collecting();
-        }
-        let finished = {
-            let mut state = group.lock();
-            // There is no feed while the group is about to read again after a change. Workers go on finishing jobs
-            // meanwhile, so the finished numbers are taken in any case.
-            if let Some(feed) = &stream.feed {
-                let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
-                // A stream with copies keeps the messages of dead letters, because the dead letters themselves are not
-                // copied with the stream.
-                state.dispatcher.collect_finished(begins, feed.has_copies());
-            }
-            state.dispatcher.take_finished()
-        };
-        finished
-            .iter()
-            .for_each(|(first, last)| stream.left.insert(first, last));
-        let Some(feed) = &stream.feed else { return };
-        if stream.left.is_empty() || stream.remove_at.is_some_and(|at| at > Instant::now()) {
-            return;
-        }
-        stream.remove_at = None;
-        match feed.remove(&stream.left).await {
-            Ok(()) => stream.left = Ranges::default(),
-            Err(err) => {
-                stream.remove_at = Some(Instant::now() + REMOVE_AGAIN_AFTER);
-                tracing::warn!(target: LOG_TARGET, group = %group.name, %err, "messages that are done cannot be removed from their stream: this is tried again");
-            }
         }
     }
 
@@ -252,7 +211,7 @@ impl Source {
             Self::Stream(stream) => {
                 let count_at = stream.count_at.filter(|_| stream.is_uncounted);
                 let search_at = stream.needs_search.then_some(stream.search_at);
-                let due = [stream.remove_at, count_at, search_at].into_iter().flatten().min();
+                let due = [count_at, search_at].into_iter().flatten().min();
                 let is_due = async {
                     match due {
                         Some(at) => sleep_until(at).await,
@@ -278,13 +237,7 @@ impl GroupStream {
         if self.feed.as_ref().is_none_or(|feed| feed.has_ended()) {
             self.feed = group.feed().await?;
             if let Some(feed) = &self.feed {
-                let dispatcher = &mut group.lock().dispatcher;
-                dispatcher.set_removals(feed.removals());
-                // Begin to collect finished messages now, before the first job can be done, so that the stream removes
-                // all of them.
-                if feed.removes_done() {
-                    dispatcher.collect_finished(false, feed.has_copies());
-                }
+                group.lock().dispatcher.set_removals(feed.removals());
                 self.needs_search = true;
             }
         }

@@ -24,15 +24,21 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
     // While lost messages of this node may still come back from copies, the group must not forget what is done in
     // earlier epochs: once the messages are back, it reads those epochs again.
     let mut may_get_more = false;
+    let mut has_started = false;
     loop {
         // Before anything is read, so that later messages wake this task.
         group.watch.clear();
         source.drop_removed(&group);
-        source.remove_done(&group).await;
+        source.reopen(&group).await;
+        group.pass_on_candidates();
         let mut is_behind = true;
         match group.next_task() {
-            Task::End => return,
+            Task::End => return group.release_all(),
             Task::Start(start, keeps_done) => {
+                // After a rewind or with other patterns, the group may need fewer messages than before.
+                if std::mem::replace(&mut has_started, true) {
+                    group.release_all();
+                }
                 source = begin(start);
                 let (may_get_earlier, may_get_later) = source.may_get_more();
                 if let Some(since) = start.since {

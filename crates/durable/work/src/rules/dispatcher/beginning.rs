@@ -54,8 +54,7 @@ impl Dispatcher {
         *self = Self {
             selection: std::mem::take(&mut self.selection),
             counts: std::mem::take(&mut self.counts),
-            finished: self.finished.take(),
-            keeps_dead: self.keeps_dead,
+            candidates: self.candidates.take(),
             lacks_majority: self.lacks_majority,
             ends: std::mem::take(&mut self.ends),
             changes: self.changes.as_ref().map(|_| Changes::all()),

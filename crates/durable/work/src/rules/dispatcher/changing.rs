@@ -112,6 +112,7 @@ impl Dispatcher {
             self.dismiss(place, Removal::Intended);
         }
         self.finished_last = reached;
+        self.note_left_out(reached);
         self.progress.reopen_after(Place::FIRST.epoch, reached);
         // The stream may have removed messages that the previous selection left out. With `has_begun` false, reading
         // them again does not count them as lost.

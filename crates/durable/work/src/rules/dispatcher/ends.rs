@@ -178,8 +178,12 @@ impl Dispatcher {
             }
             false => Some(self.buried.take(&id.seq)),
         };
-        if !is_dead && self.keeps_dead {
-            self.note_finished(self::place(id.seq));
+        // A queue may have kept the message for its dead letter. A letter that the group does not remember may be of an
+        // earlier stream, so it is no proof that the message with this number is done.
+        match forgotten {
+            _ if is_dead => {}
+            Some(Some(number)) => self.note_finished(self::place(number)),
+            _ => self.release(id.seq, id.seq),
         }
         if let Some(changes) = &mut self.changes {
             changes.on_dead(id.seq, is_dead);

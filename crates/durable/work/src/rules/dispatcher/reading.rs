@@ -110,6 +110,9 @@ impl Dispatcher {
                 wanted.push(envelope);
                 continue;
             }
+            if self.since.is_some() {
+                self.note_left_out(place.seq);
+            }
             match &mut passed {
                 Some((epoch, _, last)) if *epoch == place.epoch && *last + 1 == place.seq => *last = place.seq,
                 _ => {
@@ -141,6 +144,9 @@ impl Dispatcher {
             next = number.saturating_add(1);
         }
         self.settle_range(epoch, next, through);
+        // Up to this number, the stream has also left out messages on the group's topics: all but the newest of each.
+        let newest_through = self.settings.newest_through.unwrap_or_default();
+        self.release(first, through.min(newest_through));
         self.on_read(envelopes, now);
         self.ahead.pass(Place { epoch, seq: through });
     }
@@ -239,6 +245,7 @@ impl Dispatcher {
     fn pass(&mut self, passed: Option<(Epoch, u64, u64)>) {
         if let Some((epoch, first, last)) = passed {
             self.settle_range(epoch, first, last);
+            self.release(first, last);
         }
     }
 

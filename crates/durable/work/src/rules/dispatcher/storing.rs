@@ -24,15 +24,16 @@ impl Dispatcher {
         self.awaits_earlier = restored.awaits_earlier;
         (self.progress, self.buried) = (Progress::new(begin), restored.dead);
         (self.kept_ends, self.letters) = (restored.ends, restored.letters);
+        let of_stream = restored.done.iter().filter(|(epoch, ..)| *epoch == Place::FIRST.epoch);
+        let settled_last = of_stream.map(|(.., last)| *last).max().unwrap_or_default();
         self.finished_last = match restored.selection {
             Some(_) => restored.finished_last,
             // An earlier release has written this state. It does not tell finished messages from messages that were
             // left out, so the highest settled number counts as finished.
-            None => {
-                let of_stream = restored.done.iter().filter(|(epoch, ..)| *epoch == Place::FIRST.epoch);
-                of_stream.map(|(.., last)| *last).max().unwrap_or_default()
-            }
+            None => settled_last,
         };
+        // The state of an earlier release lacks the number. Then any settled message may have been left out.
+        self.left_out_last = restored.left_out_last.unwrap_or(settled_last);
         for (epoch, first, last) in restored.done {
             self.progress.settle(epoch, first, last);
         }
@@ -70,6 +71,7 @@ impl Dispatcher {
         if self.settings.stream.is_some() {
             all.push(Record::Selection(self.selection_digest()));
             all.push(Record::FinishedLast(self.finished_last));
+            all.push(Record::LeftOutLast(self.left_out_last));
         }
         all.extend(self.earlier.iter().map(|earlier| {
             let patterns = earlier.patterns.iter().map(Pattern::to_string);

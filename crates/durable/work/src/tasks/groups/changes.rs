@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bellwether_mesh::Mesh;
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Statement, Summary};
 use bellwether_mesh::records::listing::Listing;
 use bellwether_message::{NodeId, Source, Timestamp};
@@ -145,7 +146,17 @@ impl Groups {
 
     /// Called when another node has the same groups as this node.
     pub(in crate::tasks) fn on_agreement(&self) {
-        self.lock().created.clear();
+        let mut table = self.lock();
+        table.created.clear();
+        table.has_agreed = true;
+    }
+
+    /// Whether this node has caught up with the groups that were created while it was not running.
+    pub(in crate::tasks) fn has_learned_groups(&self) -> bool {
+        let has_agreed = self.lock().has_agreed;
+        // Before its join, a node may not know of the other members.
+        let is_only_member = |mesh: &Mesh| mesh.has_joined() && mesh.others().is_empty();
+        has_agreed || self.origins().is_none_or(|origins| is_only_member(&origins.mesh))
     }
 
     /// Waits until this node has changed definitions, and returns them. Cancel safe.

@@ -13,6 +13,7 @@ use crate::rules::dispatcher::Start;
 use crate::rules::record::{Record, Restored};
 use crate::rules::{GroupBegin, GroupName, GroupSettings, Selection};
 use crate::tasks::group::Group;
+use crate::tasks::queue::Inbox;
 use crate::tasks::task;
 
 /// A group that this node serves.
@@ -74,6 +75,10 @@ impl Groups {
                 }
                 None => {
                     let group = Arc::new(self.create(name, settings, selection, (&started, is_unchanged), from));
+                    // The queue's task may be busy until this group has done a job and is deleted again.
+                    if let Some(inbox) = group.stream().and_then(|(_, id)| table.inboxes.get(&id)?.upgrade()) {
+                        group.report_to(&inbox);
+                    }
                     let task = task::run(group.clone(), self.broker().clone(), self.0.supervisor.clone());
                     self.0.supervisor.spawn("work group", task);
                     table.running.insert(name.clone(), Running { group, started });
@@ -81,6 +86,13 @@ impl Groups {
             }
         }
         self.0.node.changes.send_replace(());
+    }
+
+    /// Lets the new groups of a queue report to this inbox from their first job on.
+    pub(in crate::tasks) fn set_inbox(&self, stream: StreamId, inbox: &Arc<Inbox>) {
+        let inboxes = &mut self.lock().inboxes;
+        inboxes.retain(|_, inbox| inbox.strong_count() > 0);
+        inboxes.insert(stream, Arc::downgrade(inbox));
     }
 
     /// Makes the groups of an instance go back to messages that this node's disk has lacked, when these are on their way

@@ -147,3 +147,20 @@ fn the_ends_of_steps_are_stored_with_the_progress_until_the_log_has_them() {
         );
     }
 }
+
+#[test]
+fn only_a_state_that_says_what_was_left_out_tells_a_queue_what_is_done() {
+    let stream = bellwether_streams::StreamName::new("jobs").unwrap();
+    let before = Dispatcher::new(GroupSettings::of_stream(stream), Selection::default());
+    let earlier_release = vec![Record::Begin(1, Place::FIRST), Record::Done(Place::FIRST.epoch, 1, 5)];
+    let present = [earlier_release.clone(), vec![Record::LeftOutLast(2)]].concat();
+    for (records, expected) in [(earlier_release, vec![]), (present, vec![(3, 5)])] {
+        let once = restored(&before, records);
+        let twice = restored(&before, once.all_records(1));
+        for dispatcher in [once, twice] {
+            let claim = dispatcher.claim((1, 9), false);
+            assert_eq!(Vec::from_iter(claim.worked.iter()), expected);
+            assert_eq!(Vec::from_iter(claim.open.iter()), [(6, 9)]);
+        }
+    }
+}
