@@ -81,7 +81,9 @@ pub(crate) struct Decision {
 
 impl Decision {
     /// `claims` has one entry for each group of the queue.
-    pub(crate) fn new(candidates: &Candidates, claims: Vec<Claim>) -> Self {
+    pub(crate) fn new(candidates: &Candidates, mut claims: Vec<Claim>) -> Self {
+        // The search for a group that needs a message ends at the first one, so the groups that are behind come first.
+        claims.sort_by_key(|claim| claim.open.is_empty());
         let mut done = candidates.done.clone();
         let mut maybe_done = Ranges::default();
         let mut needed = Ranges::default();
