@@ -49,13 +49,7 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
                 may_get_more = group.begin(start, keeps_done, source.next(), may_get_earlier) || may_get_later;
                 let next = group.lock().dispatcher.next_to_read(Place::FIRST);
                 source.skip_to(next);
-                let unread = group.lock().dispatcher.unread_dead_letters();
-                for place in unread {
-                    // This fails if the dead letter has been deleted since. A lost letter may still come back from a copy.
-                    if group.send_dead_letter_again(place).await.is_err() && !may_get_more {
-                        group.change(|state, _| state.dispatcher.forget_dead_letter(place));
-                    }
-                }
+                resume_dead_letters(&group, may_get_more).await;
                 continue;
             }
             Task::Bury(dead) => {
@@ -119,6 +113,17 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
             () = group.wake.notified() => {}
             () = due => {}
             () = published => {}
+        }
+    }
+}
+
+/// Reads the dead letters that were sent again before a restart, and are not done.
+async fn resume_dead_letters(group: &Group, may_get_more: bool) {
+    let unread = group.lock().dispatcher.unread_dead_letters();
+    for place in unread {
+        // This fails if the dead letter has been deleted since. A lost letter may still come back from a copy.
+        if group.send_dead_letter_again(place).await.is_err() && !may_get_more {
+            group.change(|state, _| state.dispatcher.forget_dead_letter(place));
         }
     }
 }
