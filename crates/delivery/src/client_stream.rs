@@ -20,6 +20,7 @@ use tokio_rustls::server::TlsStream;
 
 use crate::output::MAX_PARTS;
 use crate::place::{NARROW_BYTES, Place};
+use crate::socket_ends::SocketEnds;
 use crate::threads::MovingStream;
 
 /// The size of a write that does not count.
@@ -56,6 +57,14 @@ impl Kind {
             Self::Unix(_) => None,
         };
         stream.map(SockRef::from)
+    }
+
+    fn ends(&self) -> Option<SocketEnds> {
+        match self {
+            Self::Tcp(stream) => SocketEnds::of_tcp(stream.socket()?),
+            Self::Tls(stream) => SocketEnds::of_tcp(stream.get_ref().0.socket()?),
+            Self::Unix(stream) => SocketEnds::of_unix(stream),
+        }
     }
 
     fn segment_bytes(&self) -> usize {
@@ -158,6 +167,9 @@ impl ClientStream {
 
     fn noted<T>(&mut self, polled: Poll<T>) -> Poll<T> {
         self.place.on_offered(polled.is_ready());
+        if polled.is_pending() {
+            self.place.on_full(|| self.kind.ends());
+        }
         let counts = polled.is_pending() && self.unsent > NARROW_BYTES + FREE_BYTES;
         (self.reserved).set(if counts { self.unsent.min(MAX_UNSENT_BYTES) } else { 0 });
         polled

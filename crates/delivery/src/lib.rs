@@ -26,6 +26,7 @@ mod output;
 mod place;
 mod queue_members;
 mod session_watch;
+mod socket_ends;
 pub mod sockets;
 mod stall;
 mod threads;

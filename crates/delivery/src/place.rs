@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use self::waiting::Wait;
 use crate::queue_members::QueueMembers;
+use crate::socket_ends::SocketEnds;
 use crate::stall::Stall;
 
 /// With 10,000 idle clients, a tick has some 170 heartbeats, which take about 2 ms.
@@ -41,6 +42,8 @@ pub struct Place {
     is_given_up: AtomicBool,
     /// Bytes that the kernel has to send before the socket has room again.
     unsent: AtomicUsize,
+    /// Set when the socket is full for the first time.
+    ends: OnceLock<Option<Box<SocketEnds>>>,
     pace: Mutex<Pace>,
     /// Set while a message waits for memory. Only one does, since the connection can begin only one.
     wait: Mutex<Option<Box<Wait>>>,
@@ -91,7 +94,8 @@ impl Place {
                 this.queue_members.set_stalled(false);
                 return Poll::Pending;
             }
-            let must_go = stall.poll(this.unsent.load(Relaxed), || this.pool().is_short(), context);
+            let untaken = || this.ends.get()?.as_ref()?.untaken();
+            let must_go = stall.poll_socket(this.unsent.load(Relaxed), untaken, || this.pool().is_short(), context);
             this.queue_members.set_stalled(stall.is_stalled());
             ready!(must_go);
             this.memory.closed.add(1);
@@ -135,6 +139,11 @@ impl Place {
     pub(crate) fn on_written(&self, bytes: usize, unsent: usize) {
         self.pace.lock().on_taken(bytes);
         self.unsent.store(unsent, Relaxed);
+    }
+
+    /// Notes which socket is full, so that the kernel can be asked whether its client reads.
+    pub(crate) fn on_full(&self, ends: impl FnOnce() -> Option<SocketEnds>) {
+        self.ends.get_or_init(|| ends().map(Box::new));
     }
 
     /// Notes whether the client has taken what it was offered.
@@ -190,7 +199,7 @@ impl UnfinishedInput {
                     stall: Stall::default(),
                 },
                 Input::Reserved { stall, .. } => {
-                    let must_go = stall.poll(0, || memory.input.has_waiters(), context).is_ready();
+                    let must_go = stall.poll(|| memory.input.has_waiters(), context).is_ready();
                     memory.closed.add(must_go.into());
                     return Poll::Ready(!must_go);
                 }

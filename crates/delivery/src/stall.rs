@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-/// A client is stalled after this time and one [`STEP`]. The kernel of a client that reads 20 kB a second may report nothing for 3 s.
+/// A client is stalled after this time and one [`STEP`]. A program may read 64 KiB at a time, which at 20 kB a second is every 3 s.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Memory has to be short at the beginning and at the end of this time, so that a burst of reads ends no connection.
 const STEP: Duration = Duration::from_secs(1);
-/// A socket has room again only when the kernel has sent nearly all. The client has one more second for each of these bytes.
+/// After a large write, the kernel of a client on another host may report nothing until its program has read all. The client has one
+/// more second for each of these bytes.
 const BYTES_PER_SECOND: usize = 32 * 1024;
 
 /// The time during which a client takes nothing: its socket is full, it gives no credit, or it does not finish a message.
@@ -20,22 +21,46 @@ pub(crate) struct Stall(Option<Begun>);
 
 struct Begun {
     at: Instant,
-    timer: Pin<Box<Sleep>>,
-    /// How often the timer has ended: first after [`PATIENCE`], then after each [`STEP`].
-    steps: u8,
+    /// The sum of the steps since the client was last seen to take something. A wait for a thread is no part of it.
+    idle: Duration,
+    stalled_after: Duration,
+    /// Ends the present step, and has its length.
+    timer: Option<(Pin<Box<Sleep>>, Duration)>,
     was_short: bool,
+    /// What the kernel has said last of the bytes that the client has yet to take.
+    untaken: Option<usize>,
 }
 
 impl Stall {
-    /// Begins the stall, with `unsent` bytes in the kernel, or goes on with it. Ready when the client must make room.
-    pub(crate) fn poll(&mut self, unsent: usize, is_short: impl Fn() -> bool, context: &mut Context<'_>) -> Poll<()> {
+    /// Begins the stall, or goes on with it. Ready when the client must make room.
+    pub(crate) fn poll(&mut self, is_short: impl Fn() -> bool, context: &mut Context<'_>) -> Poll<()> {
+        self.poll_socket(0, || None, is_short, context)
+    }
+
+    /// Like [`poll`](Self::poll), for a socket that became full with `unsent` bytes. It may stay full for long although its client
+    /// reads, so the stall begins anew if fewer bytes are `untaken` than before.
+    pub(crate) fn poll_socket(
+        &mut self,
+        unsent: usize,
+        untaken: impl Fn() -> Option<usize>,
+        is_short: impl Fn() -> bool,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
         let begun = self.0.get_or_insert_with(|| Begun::new(unsent));
         loop {
-            ready!(begun.poll_step(context));
-            if std::mem::replace(&mut begun.was_short, is_short()) && begun.was_short {
+            let was_stalled = begun.is_stalled();
+            ready!(begun.poll_step(STEP, context));
+            let was_short = std::mem::replace(&mut begun.was_short, is_short());
+            let stays_short = was_short && begun.was_short;
+            // A question takes system calls. Most waits end before the first step, and a sleeper is asked about only for a verdict.
+            let is_first_step = begun.idle == STEP && begun.untaken.is_none();
+            let needs_verdict = begun.is_stalled() && (!was_stalled || stays_short);
+            if is_first_step || needs_verdict {
+                begun.on_untaken(untaken());
+            }
+            if begun.is_stalled() && stays_short {
                 break;
             }
-            begun.timer.as_mut().reset(Instant::now() + STEP);
         }
         self.0 = None;
         tracing::debug!("a client that stalls makes room for others");
@@ -45,9 +70,10 @@ impl Stall {
     /// Begins the stall of a client that holds no memory, or goes on with it. Its timer ends once the client is stalled.
     pub(crate) fn watch(&mut self, context: &mut Context<'_>) {
         let begun = self.0.get_or_insert_with(|| Begun::new(0));
-        while !begun.is_stalled() && begun.poll_step(context).is_ready() {
-            if !begun.is_stalled() {
-                begun.timer.as_mut().reset(Instant::now() + STEP);
+        while !begun.is_stalled() {
+            let step = if begun.idle.is_zero() { PATIENCE } else { STEP };
+            if begun.poll_step(step, context).is_pending() {
+                break;
             }
         }
     }
@@ -67,23 +93,34 @@ impl Stall {
 
 impl Begun {
     fn new(unsent: usize) -> Self {
-        let patience = PATIENCE + Duration::from_secs((unsent / BYTES_PER_SECOND) as u64);
         Self {
             at: Instant::now(),
-            timer: Box::pin(sleep(patience)),
-            steps: 0,
+            idle: Duration::ZERO,
+            stalled_after: PATIENCE + STEP + Duration::from_secs((unsent / BYTES_PER_SECOND) as u64),
+            timer: None,
             was_short: false,
+            untaken: None,
         }
     }
 
-    fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        ready!(self.timer.as_mut().poll(context));
-        self.steps = self.steps.saturating_add(1);
+    /// Ready at the end of the present step. If there is none, begins one of this length.
+    fn poll_step(&mut self, length: Duration, context: &mut Context<'_>) -> Poll<()> {
+        let (timer, length) = self.timer.get_or_insert_with(|| (Box::pin(sleep(length)), length));
+        ready!(timer.as_mut().poll(context));
+        self.idle += *length;
+        self.timer = None;
         Poll::Ready(())
     }
 
+    fn on_untaken(&mut self, untaken: Option<usize>) {
+        let before = std::mem::replace(&mut self.untaken, untaken);
+        if untaken.zip(before).is_some_and(|(untaken, before)| untaken < before) {
+            self.idle = Duration::ZERO;
+        }
+    }
+
     fn is_stalled(&self) -> bool {
-        self.steps > 1
+        self.idle >= self.stalled_after
     }
 }
 
@@ -109,5 +146,23 @@ mod tests {
         assert_eq!(polls, [(0, false), (3, false), (4, true), (60, true)]);
         stall.end();
         assert!(!stall.is_stalled());
+    }
+
+    /// When a client with a full socket has to go, in seconds. It reads a byte a second at first, and memory is short from some time on.
+    async fn goes_after(reads_for: u64, short_from: u64) -> u64 {
+        let mut stall = Stall::default();
+        let began = Instant::now();
+        let untaken = || Some(100_000 - began.elapsed().as_secs().min(reads_for) as usize);
+        let is_short = || began.elapsed().as_secs() >= short_from;
+        poll_fn(|context| stall.poll_socket(0, untaken, is_short, context)).await;
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_whose_socket_stays_full_goes_only_once_it_reads_nothing() {
+        assert_eq!(goes_after(0, 0).await, 4);
+        assert_eq!(goes_after(0, 30).await, 31);
+        assert_eq!(goes_after(60, 0).await, 64);
+        assert_eq!(goes_after(60, 30).await, 64);
     }
 }

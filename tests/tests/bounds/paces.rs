@@ -159,6 +159,40 @@ async fn steady_readers_that_need_more_than_the_budget_each_get_their_message_or
     tokio::join!(round("own replay"), round("replay of a peer"), round("follower"));
 }
 
+/// Their kernel takes more only once they have emptied its buffer, which takes them longer than a client may stall.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn slow_readers_on_this_host_stay_at_a_full_pool_while_a_sleeper_goes() {
+    let server = Server::start().await;
+    let memory = server.node.internals().client_memory();
+    memory.set_limit(BUDGET);
+    let mut readers = Doors::wide(&server).subscribers("NATS", 0..1).await;
+    let subscribe = "GET /v1/subscribe?pattern=events/user:0";
+    let mut with_default_buffers = Http::begin(server.http, &owner(), subscribe, "").await;
+    assert_eq!(with_default_buffers.status().await, 200);
+    readers.push(with_default_buffers);
+    let _sleeper = Doors::wide(&server).subscribers("HTTP", 0..1).await;
+    for protocol in ["HTTP", "NATS"] {
+        let message = draft(&Doors::topic(protocol, 0), &large());
+        server.node.publish(Instance::Events, &message).unwrap();
+    }
+    for reader in &mut readers {
+        soon("its message", reader.0.read_exact(&mut [0; 2_000])).await.unwrap();
+    }
+    let _held = fill(&server);
+    // 3 kB a second, for longer than a client may stall after a large write.
+    for _ in 0..100 {
+        for reader in &mut readers {
+            reader.0.get_mut().read_exact(&mut [0; 300]).await.unwrap();
+        }
+        sleep(SIP.1).await;
+    }
+    let mut crowd = SteadyCrowd::new();
+    crowd.extend(readers);
+    crowd.finish().await;
+    patiently("only the sleeper goes", async || memory.closed.value() == 1).await;
+}
+
 #[tokio::test]
 async fn reads_up_to_256_kib_pass_a_full_pool_and_larger_ones_follow_once_it_has_room() {
     let (server, peer) = server_and_peer().await;

@@ -275,7 +275,7 @@ impl OpenSubscription {
         let is_needed =
             || memory.output.is_short() || self.memory_of_user.as_ref().is_some_and(|own| own.has_waiters());
         if !self.is_disconnected {
-            ready!(self.stall.poll(0, || holds_memory && is_needed(), context));
+            ready!(self.stall.poll(|| holds_memory && is_needed(), context));
             memory.closed.add(1);
             self.is_disconnected = true;
         }
