@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use bellwether::audit::Change;
 use bellwether::work::{GroupName, GroupSettings, Job, Worker};
-use bellwether::{Instance, Node, Pattern, SMALL_BYTES};
+use bellwether::{Instance, Node, Pattern, ReaderKind, SMALL_BYTES};
 use bellwether_access::{Caller, Permit, Session};
 
 use crate::group_access::{check_access, check_has_own_settings, refuse_part, unknown_group};
@@ -99,7 +99,7 @@ impl ClientWorker {
         let Some(job) = next else {
             return Poll::Ready(Err(self.ended()));
         };
-        if Place::poll_room(job.envelope(), false, context).is_pending() {
+        if Place::poll_room(job.envelope(), false, ReaderKind::Worker, context).is_pending() {
             self.waiting.push(job);
             return Poll::Pending;
         }
@@ -127,7 +127,7 @@ impl ClientWorker {
         let Some(last) = self.waiting.last() else {
             return Poll::Ready(Err(self.ended()));
         };
-        ready!(Place::poll_room(last.envelope(), false, context));
+        ready!(Place::poll_room(last.envelope(), false, ReaderKind::Worker, context));
         let mut jobs = std::mem::take(&mut self.waiting);
         let caller = self.session.caller();
         let instance = self.settings.instance;

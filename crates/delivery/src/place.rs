@@ -215,7 +215,7 @@ impl UnfinishedInput {
 
 #[cfg(test)]
 mod tests {
-    use bellwether::{Draft, Instance, Topic};
+    use bellwether::{Draft, Instance, ReaderKind, Topic};
     use bellwether_message::{Sealer, Source, Timestamp};
     use tokio::task::JoinSet;
     use tokio::time::{sleep, timeout};
@@ -252,7 +252,7 @@ mod tests {
         let message = sealer.seal_one(&draft, 1, Timestamp::from_millis(0)).unwrap();
         let begin = async {
             Place::current().on_written(taken, 0);
-            poll_fn(|context| Place::poll_room(&message, false, context)).await;
+            poll_fn(|context| Place::poll_room(&message, false, ReaderKind::Subscriber, context)).await;
         };
         let serving = Place::serve(memory.clone(), Duration::ZERO, Box::pin(begin));
         timeout(60 * SECOND, serving).await.is_ok()

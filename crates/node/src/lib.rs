@@ -106,7 +106,7 @@ pub use bellwether_message::views::LiveReport;
 pub use bellwether_broker::QueueMember;
 #[doc(hidden)]
 pub use bellwether_broker::{
-    ClientMemory, ClientTask, MemoryPool, Need, Pace, ReadRoom, Reservation, SMALL_BYTES, UserShare,
+    ClientMemory, ClientTask, MemoryPool, Need, Pace, ReadRoom, ReaderKind, Reservation, SMALL_BYTES, UserShare,
 };
 #[doc(hidden)]
 pub use bellwether_reporting::audit;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::{Instance, Node, Reservation};
+use bellwether::{Instance, Need, Node, Pace, Reservation};
 use bellwether_tests::deadline::{patiently, soon, under_load};
 use bellwether_tests::embedded::{address, draft, wait_until_linked};
 use bellwether_tests::environment::raise_file_limit;
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::clients::{Http, NatsClient};
 use crate::crowd::Doors;
 use crate::server::{Server, owner};
-use crate::{MIB, nowhere};
+use crate::{MIB, nowhere, settled};
 
 const BUDGET: usize = 8 * MIB;
 const LARGE_BYTES: usize = 400_000;
@@ -286,6 +286,60 @@ async fn a_new_subscriber_or_worker_gets_messages_up_to_256_kib_at_a_full_pool()
             }
         }
     }
+}
+
+#[tokio::test]
+async fn a_crowd_of_followers_that_crawl_holds_up_no_subscriber_and_no_get() {
+    const FOLLOWERS: usize = 300;
+    raise_file_limit();
+    let server = Server::start().await;
+    let memory = server.node.internals().client_memory();
+    memory.set_limit(3 * BUDGET);
+    let doors = Doors::wide(&server);
+    let text = "x".repeat(WITNESS_BYTES[1]) + END;
+    with_stream(&server).await;
+    let appends = (0..FOLLOWERS).map(|user| format!("POST /v1/append/s/s:{user}?expect=any {text}"));
+    let value = ["PUT /v1/kv/b".to_owned(), format!("PUT /v1/kv/b/keys/k {text}")];
+    server.prepare(appends.chain(value)).await;
+    let mut followers = Vec::new();
+    for user in 0..FOLLOWERS {
+        let follow = format!("GET /v1/streams/s/messages?format=ndjson&pattern=s:{user}");
+        followers.push(doors.request(&follow, "\r\n").await);
+    }
+    // A byte for each, now and then, keeps the crowd from ever making room.
+    let crawling = async {
+        loop {
+            for follower in &followers {
+                let _ = follower.0.get_ref().try_read(&mut [0]);
+            }
+            sleep(SIP.1).await;
+        }
+    };
+    let witnessing = async {
+        let need = Need::of(WITNESS_BYTES[1], false, Pace::default());
+        let is_crowded = async || memory.output.has_waiters() && !memory.output.admits(need);
+        patiently("the crowd fills the reserve", is_crowded).await;
+        settled().await;
+        let mut witnesses = doors.subscribers("HTTP", 0..1).await;
+        let message = draft(&Doors::topic("HTTP", 0), &text);
+        server.node.publish(Instance::Events, &message).unwrap();
+        witnesses.push(doors.request("GET /v1/kv/b/keys/k", "\r\n").await);
+        for mut witness in witnesses {
+            let mut read = Vec::new();
+            while !read
+                .rchunks(1_000)
+                .take(1)
+                .any(|last| String::from_utf8_lossy(last).contains(END))
+            {
+                assert!(soon("its message", witness.0.read_buf(&mut read)).await.unwrap() > 0);
+            }
+        }
+    };
+    tokio::select! {
+        () = crawling => {}
+        () = witnessing => {}
+    }
+    assert!(memory.output.has_waiters());
 }
 
 /// The bytes that this process has read from files.

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
 
-use bellwether::{Envelope, MemoryPool, Need, Reservation, Subscription};
+use bellwether::{Envelope, MemoryPool, Need, ReaderKind, Reservation, Subscription};
 
 use super::Place;
 use crate::output::takes_memory;
@@ -81,18 +81,20 @@ impl Place {
     ) -> Poll<()> {
         match pool.is_ample() {
             true => Poll::Ready(()),
-            false => (subscription.peek()).map_or(Poll::Ready(()), |next| Self::poll_room(&next, is_user, context)),
+            false => (subscription.peek()).map_or(Poll::Ready(()), |next| {
+                Self::poll_room(&next, is_user, ReaderKind::Subscriber, context)
+            }),
         }
     }
 
     /// Ready if the connection of the present task may begin this message. It then holds it until the client has taken it.
-    pub fn poll_room(message: &Envelope, is_user: bool, context: &Context<'_>) -> Poll<()> {
+    pub fn poll_room(message: &Envelope, is_user: bool, kind: ReaderKind, context: &Context<'_>) -> Poll<()> {
         if !takes_memory(message) {
             return Poll::Ready(());
         }
         let this = Self::current();
         let bytes = message.payload().len();
-        let need = Need::of(bytes, is_user, this.pace());
+        let need = Need::of(bytes, is_user, this.pace()).by(kind);
         let mut wait = this.wait.lock();
         if this.pool().admits(need) || wait.as_mut().is_some_and(|wait| wait.take_grant(bytes)) {
             return Poll::Ready(());

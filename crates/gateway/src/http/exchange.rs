@@ -8,7 +8,7 @@ use axum::extract::{FromRef, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
-use bellwether::{Need, ReadRoom};
+use bellwether::{Need, ReadRoom, ReaderKind};
 use bellwether_delivery::{Handover, Place, Refusal, Transport};
 
 use crate::api::Api;
@@ -122,7 +122,8 @@ async fn handle(found: Found, mut request: Request, mut exchange: Exchange) -> R
 async fn build(route: &Route, request: Request, exchange: Exchange) -> Result<Response, Refusal> {
     let node = exchange.connection.api.node.clone();
     let pool = &node.internals().client_memory().output;
-    let reserving = ReadRoom::reserve(pool, route.class.building_bytes, Place::current().pace());
+    let pace = Place::current().pace();
+    let reserving = ReadRoom::reserve(pool, route.class.building_bytes, pace, ReaderKind::Request);
     let mut room = admission::within_time(&node, reserving).await?;
     let (head, _) = request.into_parts();
     if room.is_on_trial() && route.class.building_bytes > 0 {

@@ -54,7 +54,7 @@ pub use self::feed_store::{FeedStore, Sieve, StoreFigures, Stored, StoredFeed};
 pub use self::gates::{Scope, SourceSlot};
 pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS, QueueSize};
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};
-pub use self::memory_pool::{MemoryPool, Need, Pace, ReadRoom, Reservation, SMALL_BYTES};
+pub use self::memory_pool::{MemoryPool, Need, Pace, ReadRoom, ReaderKind, Reservation, SMALL_BYTES};
 pub use self::observer::{PublishObserver, PublishSpan};
 pub use self::published_keys::KEY_WINDOW;
 pub use self::queue_group::{Dropped, Presence};

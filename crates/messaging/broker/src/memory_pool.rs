@@ -12,19 +12,21 @@ mod read_room;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use bellwether_lock::Mutex;
 use tokio::sync::oneshot;
 
 use self::need::LARGE_BYTES;
-pub use self::need::{Need, Pace, SMALL_BYTES};
+pub use self::need::{Need, Pace, ReaderKind, SMALL_BYTES};
 pub use self::read_room::ReadRoom;
 
 /// The size of a pool without a limit. Multiples of it do not overflow.
 pub(crate) const UNLIMITED: usize = usize::MAX / 8;
 /// One holder may read ahead this part of what is left of an ample pool. So the pool stays ample, however many do.
 const SPARE_PARTS: usize = 16;
+/// This many waiters with one need are a *crowd*. Fewer waiters are all served once a few sleepers have had to go.
+const CROWD_WAITERS: usize = 16;
 
 /// A number of bytes, and what is reserved of them.
 #[doc(hidden)]
@@ -37,6 +39,8 @@ pub struct MemoryPool {
     /// One for each need that waits.
     queues: Mutex<Vec<Queue>>,
     has_waiters: AtomicBool,
+    /// Counts the waiters that have come.
+    arrivals: AtomicU64,
 }
 
 /// The waiters with one need, in the order of arrival. Each belongs to a request, so the limits of clients bound them.
@@ -49,6 +53,8 @@ struct Queue {
 #[derive(Debug)]
 struct Waiter {
     bytes: usize,
+    /// Higher for a later waiter, in any queue.
+    arrival: u64,
     /// The reservation is made for the waiter, so one that is not polled holds up nobody.
     granted: oneshot::Sender<Reservation>,
 }
@@ -61,6 +67,7 @@ impl Default for MemoryPool {
             used_by_large: AtomicUsize::new(0),
             queues: Mutex::default(),
             has_waiters: AtomicBool::new(false),
+            arrivals: AtomicU64::new(0),
         }
     }
 }
@@ -137,7 +144,16 @@ impl MemoryPool {
         let (granted, reservation) = oneshot::channel();
         {
             let mut queues = self.queues.lock();
-            add_waiter(&mut queues, need, Waiter { bytes, granted });
+            let arrival = self.arrivals.fetch_add(1, Relaxed);
+            add_waiter(
+                &mut queues,
+                need,
+                Waiter {
+                    bytes,
+                    arrival,
+                    granted,
+                },
+            );
             self.has_waiters.store(true, SeqCst);
         }
         // Memory may have been freed before the flag was set.
@@ -152,8 +168,7 @@ impl MemoryPool {
             let mut queues = self.queues.lock();
             remove_given_up(&mut queues);
             self.has_waiters.store(!queues.is_empty(), SeqCst);
-            let fitting = queues.iter_mut().filter(|queue| self.admits(queue.need));
-            let Some(waiter) = fitting.max_by_key(|queue| queue.need.rank()).and_then(Queue::pop) else {
+            let Some(waiter) = self.next_served(&queues).and_then(|index| queues[index].pop()) else {
                 return;
             };
             let reservation = self.count(waiter.bytes);
@@ -161,6 +176,14 @@ impl MemoryPool {
             drop(queues);
             drop(waiter.granted.send(reservation));
         }
+    }
+
+    /// The index of the queue whose turn it is, if there is room for any.
+    fn next_served(&self, queues: &[Queue]) -> Option<usize> {
+        let needs = queues.iter().map(|queue| queue.need_among(queues)).enumerate();
+        let fitting = needs.filter(|(_, need)| self.admits(*need));
+        let first = fitting.max_by_key(|(index, need)| (need.rank(), queues[*index].newest_arrival()));
+        first.map(|(index, _)| index)
     }
 
     /// Notes that a reservation has changed its size.
@@ -181,6 +204,25 @@ impl Queue {
             true => self.waiters.pop_back(),
             false => self.waiters.pop_front(),
         }
+    }
+
+    /// Its need, with which a few waiters pass the crowds among these queues. A crowd passes no other crowd.
+    fn need_among(&self, queues: &[Self]) -> Need {
+        if self.is_crowd() {
+            return self.need;
+        }
+        let crowds = queues.iter().filter(|queue| queue.is_crowd());
+        crowds.fold(self.need, |need, crowd| need.beside(crowd.need))
+    }
+
+    fn is_crowd(&self) -> bool {
+        self.waiters.len() >= CROWD_WAITERS
+    }
+
+    /// `None` if its waiters are served in order.
+    fn newest_arrival(&self) -> Option<u64> {
+        let newest = self.waiters.back().filter(|_| self.need.serves_newest_first());
+        newest.map(|waiter| waiter.arrival)
     }
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bellwether::audit::Change;
 use bellwether::catalogue::tree;
 use bellwether::streams::{StreamError, StreamName};
-use bellwether::{Node, Timestamp};
+use bellwether::{Node, ReaderKind, Timestamp};
 use bellwether_access::Session;
 use bellwether_delivery::ReadySet;
 use serde_json::{Map, Value, json};
@@ -125,7 +125,7 @@ impl Call {
         let (kind, request_bytes) = (self.request.kind, tree::size(&self.payload));
         // Only gets wait for the pool. Other requests must not be overtaken by later appends.
         let mut room = match kind {
-            Kind::DirectGet | Kind::MessageGet => outbox.room_for_message(request_bytes).await,
+            Kind::DirectGet | Kind::MessageGet => outbox.room_for_message(request_bytes, ReaderKind::Request).await,
             _ => outbox.room_for_request(request_bytes).await,
         };
         // A value that has to wait for memory is not loaded before.

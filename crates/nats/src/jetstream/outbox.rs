@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bellwether::streams::Page;
-use bellwether::{ReadRoom, Reservation};
+use bellwether::{ReadRoom, ReaderKind, Reservation};
 use bellwether_delivery::{PAGE_BYTES, Place, hold_payload, keeps_page};
 use bytes::Bytes;
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc};
@@ -121,10 +121,10 @@ impl Outbox {
     }
 
     /// Like [`room_for_request`](Self::room_for_request), for a message that goes to the client.
-    pub(crate) async fn room_for_message(&self, request_bytes: usize) -> Room {
+    pub(crate) async fn room_for_message(&self, request_bytes: usize, kind: ReaderKind) -> Room {
         let mut room = self.room_for_request(request_bytes).await;
         let turn = self.turn.clone().lock_owned().await;
-        let reserving = ReadRoom::reserve(self.place.pool(), self.message_bytes, self.place.pace());
+        let reserving = ReadRoom::reserve(self.place.pool(), self.message_bytes, self.place.pace(), kind);
         let of_pool = room.of_pool.insert(reserving.await);
         room.turn = of_pool.is_on_trial().then_some(turn);
         room

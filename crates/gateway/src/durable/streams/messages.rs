@@ -10,7 +10,7 @@ use bellwether::messages::MessageJson;
 use bellwether::streams::{
     Lineage, MAX_STREAM_PATTERNS, Page, ReadStream, StreamError, StreamInfo, StreamMessage, StreamReader, Streams,
 };
-use bellwether::{Node, Pattern, ReadRoom, Reservation};
+use bellwether::{Node, Pattern, ReadRoom, ReaderKind, Reservation};
 use bellwether_access::{Caller, Permit};
 use bellwether_delivery::{
     Changes, PAGE_BYTES, Place, Reason, Refusal, keeps_page, max_payload_bytes, may_receive_all, may_receive_stored,
@@ -245,7 +245,13 @@ async fn reserve_read(node: &Node, refused: Option<ReadRoom>) -> (usize, ReadRoo
     }
     match ReadRoom::for_speed(pool, PAGE_BYTES + message_bytes) {
         Some(room) => (MAX_PAGE, room),
-        None => (1, ReadRoom::reserve(pool, message_bytes, Place::current().pace()).await),
+        None => {
+            let pace = Place::current().pace();
+            (
+                1,
+                ReadRoom::reserve(pool, message_bytes, pace, ReaderKind::Follower).await,
+            )
+        }
     }
 }
 

@@ -7,7 +7,8 @@
 //! | up to 256 KiB for any other client, or larger for one that has taken as much promptly | the end of the *reserve* |
 //!
 //! The reserve ends between one and a half and twice the size of the pool: for each message at a point of its own. So a crowd
-//! leaves room for all that is smaller, and for clients that have taken more.
+//! leaves room for all that is smaller, and for clients that have taken more. It also leaves room for readers of another
+//! [kind](ReaderKind).
 
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const SLOW_PARTS: usize = PARTS / 4;
 const RESERVE_PARTS: usize = PARTS / 2;
 /// Large messages get this much of a pool, however many others pass them.
 const LEAST_LARGE_PARTS: usize = PARTS / 8;
+/// The largest overdraft with which a reader passes a crowd. It leaves room for messages up to twice [`SMALL_BYTES`].
+const MOST_PASSING_PARTS: usize = PARTS - 3;
 /// A client is slow if it needs longer than this for a message. Until the node has waited as long for it, it has shown nothing.
 const PROMPT_WITHIN: Duration = Duration::from_secs(1);
 /// Beyond this much waiting, all that a client has shown counts half. So its pace follows a change of its line.
@@ -68,6 +71,22 @@ impl Pace {
     }
 }
 
+/// How a client reads. The clients of a crowd all do the same, such as the pages of one application after a restart.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReaderKind {
+    /// It gets live messages.
+    Subscriber,
+    /// It gets jobs.
+    Worker,
+    /// It has asked for one answer, such as a value.
+    Request,
+    /// It reads a stream.
+    Follower,
+    /// It gets earlier messages of a subscription.
+    Replay,
+}
+
 /// What memory is asked for.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +96,8 @@ pub struct Need {
     is_large: bool,
     /// It is for an application's user, who leaves an eighth to other clients.
     is_user: bool,
+    /// Set only in the reserve. Elsewhere, all kinds wait in one order.
+    kind: Option<ReaderKind>,
 }
 
 impl Need {
@@ -85,6 +106,7 @@ impl Need {
         overdraft: 0,
         is_large: false,
         is_user: false,
+        kind: None,
     };
     /// A message of any size, for a backend that may be slow.
     pub const LARGE: Self = Self {
@@ -110,7 +132,24 @@ impl Need {
             overdraft,
             is_large,
             is_user,
+            kind: None,
         }
+    }
+
+    /// This need, for a reader of this kind.
+    #[must_use]
+    pub fn by(self, kind: ReaderKind) -> Self {
+        let kind = self.serves_newest_first().then_some(kind);
+        Self { kind, ..self }
+    }
+
+    /// This need while a crowd waits: one part beyond the crowd's overdraft, if the crowd is of another kind. Nothing else tells a new
+    /// client from a crowd of new sleepers with messages of its size.
+    pub(super) fn beside(self, crowd: Self) -> Self {
+        let is_other_kind = self.kind.zip(crowd.kind).is_some_and(|(own, other)| own != other);
+        let passing = (crowd.overdraft + 1).min(MOST_PASSING_PARTS);
+        let overdraft = self.overdraft.max(if is_other_kind { passing } else { 0 });
+        Self { overdraft, ..self }
     }
 
     /// Whether a pool of this size has room. `used_by_large` is the part of `used` that large messages hold.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{MemoryPool, Need, Pace, Reservation, SMALL_BYTES};
+use super::{MemoryPool, Need, Pace, ReaderKind, Reservation, SMALL_BYTES};
 
 /// The memory for one read. If the pool was full, the read is on trial: a result without room is dropped, and read again after
 /// [`end_trial`](Self::end_trial).
@@ -19,15 +19,16 @@ pub struct ReadRoom {
 struct Trial {
     /// Of the client that gets the result.
     pace: Pace,
+    kind: ReaderKind,
     /// Of the result, once its size is known.
     need: Need,
 }
 
 impl ReadRoom {
     /// Room for a read of at most `bytes`, for a client with this pace. It does not wait behind messages. Cancel safe.
-    pub async fn reserve(pool: &Arc<MemoryPool>, bytes: usize, pace: Pace) -> Self {
+    pub async fn reserve(pool: &Arc<MemoryPool>, bytes: usize, pace: Pace, kind: ReaderKind) -> Self {
         let need = Need::LARGE;
-        let trial = pool.is_full().then_some(Trial { pace, need });
+        let trial = pool.is_full().then_some(Trial { pace, kind, need });
         let reserved = pool.reserve_for(bytes, Need::READ).await;
         Self { reserved, bytes, trial }
     }
@@ -51,7 +52,7 @@ impl ReadRoom {
     pub fn keeps(&mut self, bytes: usize) -> bool {
         self.reserved.set(bytes);
         let Some(trial) = &mut self.trial else { return true };
-        trial.need = Need::of(bytes, false, trial.pace);
+        trial.need = Need::of(bytes, false, trial.pace).by(trial.kind);
         bytes <= SMALL_BYTES || self.reserved.is_admitted(trial.need)
     }
 

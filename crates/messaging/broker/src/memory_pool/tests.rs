@@ -97,6 +97,74 @@ fn the_reserve_goes_to_the_smallest_message_and_among_equals_to_the_newest() {
     assert_eq!(Vec::from_iter(served.iter().map(|(nth, _)| *nth)), [2, 3, 1, 0]);
 }
 
+/// Lets 2,000 new readers ask for 200 kB each. Returns what the first of them hold, and the others, which wait.
+fn crowd(
+    pool: &Arc<MemoryPool>,
+    kind: ReaderKind,
+) -> (Vec<Reservation>, Vec<Pin<Box<impl Future<Output = Reservation>>>>) {
+    let mut held = Vec::new();
+    let mut waiting = Vec::new();
+    for _ in 0..2_000 {
+        let mut asking = ask(pool, 200_000, kind);
+        match poll(&mut asking) {
+            Poll::Ready(reserved) => held.push(reserved),
+            Poll::Pending => waiting.push(asking),
+        }
+    }
+    (held, waiting)
+}
+
+fn ask(pool: &Arc<MemoryPool>, bytes: usize, kind: ReaderKind) -> Pin<Box<impl Future<Output = Reservation>>> {
+    let need = Need::of(bytes, false, Pace::default()).by(kind);
+    Box::pin(pool.reserve_for(bytes, need))
+}
+
+#[test]
+fn a_crowd_holds_up_no_reader_of_another_kind() {
+    let pool = pool_of(25 * MIB);
+    let _followers = crowd(&pool, ReaderKind::Follower);
+    assert!(poll(&mut ask(&pool, 200_000, ReaderKind::Follower)).is_pending());
+    for bytes in [200_000, LARGE_BYTES] {
+        assert!(poll(&mut ask(&pool, bytes, ReaderKind::Subscriber)).is_ready());
+    }
+}
+
+#[test]
+fn a_reader_that_has_come_within_a_crowd_of_another_kind_is_not_left_behind() {
+    let pool = pool_of(25 * MIB);
+    let mut held = Vec::new();
+    while pool.admits(Need::READ) {
+        held.push(pool.count(200_000));
+    }
+    let _earlier = crowd(&pool, ReaderKind::Follower);
+    let mut subscriber = ask(&pool, 200_000, ReaderKind::Subscriber);
+    assert!(poll(&mut subscriber).is_pending());
+    let (_, mut later) = crowd(&pool, ReaderKind::Follower);
+    while poll(&mut subscriber).is_pending() {
+        held.pop().expect("the subscriber is served while sleepers go");
+    }
+    assert!(later.iter_mut().all(|follower| poll(follower).is_pending()));
+}
+
+#[test]
+fn two_crowds_leave_room_for_smaller_messages_and_their_newest_waiter_goes_first() {
+    let pool = pool_of(25 * MIB);
+    let (mut held, _followers) = crowd(&pool, ReaderKind::Follower);
+    let (passed, _requests) = crowd(&pool, ReaderKind::Request);
+    assert!(passed.len() <= 5);
+    assert!(poll(&mut ask(&pool, 160_000, ReaderKind::Follower)).is_ready());
+    drop(passed);
+    for kind in [ReaderKind::Follower, ReaderKind::Request] {
+        let mut newest = ask(&pool, 200_000, kind);
+        assert!(poll(&mut newest).is_pending());
+        held.pop();
+        let Poll::Ready(reserved) = poll(&mut newest) else {
+            panic!("{kind:?} waits")
+        };
+        held.push(reserved);
+    }
+}
+
 #[test]
 fn a_large_message_that_waits_holds_up_no_smaller_one_of_a_lower_rank() {
     let pool = pool_of(8 * MIB);
@@ -130,7 +198,8 @@ fn waiters_that_give_up_behind_one_that_stays_take_no_memory() {
 fn at_a_full_pool_a_read_keeps_no_large_result_until_it_has_waited() {
     let pool = pool_of(8 * MIB);
     let held = [4 * MIB; 2].map(|bytes| pool.count(bytes));
-    let Poll::Ready(mut room) = poll(&mut Box::pin(ReadRoom::reserve(&pool, MIB, Pace::default()))) else {
+    let reserving = ReadRoom::reserve(&pool, MIB, Pace::default(), ReaderKind::Request);
+    let Poll::Ready(mut room) = poll(&mut Box::pin(reserving)) else {
         panic!("a read waits")
     };
     assert!(room.keeps(LARGE_BYTES) && !room.keeps(LARGE_BYTES + 1));

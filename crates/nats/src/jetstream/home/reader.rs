@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bellwether::Envelope;
 use bellwether::streams::{Page, ReadStream, StreamError, StreamName, StreamReader};
+use bellwether::{Envelope, ReaderKind};
 use bellwether_access::Session;
 use bellwether_delivery::{Reason, Refusal};
 use tokio::time::sleep;
@@ -156,7 +156,7 @@ impl Source {
         self.is_short_of_room.store(for_page.is_none(), Ordering::Relaxed);
         match for_page {
             Some(room) => (PAGE, room),
-            None => (1, self.outbox.room_for_message(0).await),
+            None => (1, self.outbox.room_for_message(0, ReaderKind::Follower).await),
         }
     }
 }

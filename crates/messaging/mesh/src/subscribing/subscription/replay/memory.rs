@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_broker::{Broker, MemoryPool, Need, Pace, Reservation, SMALL_BYTES};
+use bellwether_broker::{Broker, MemoryPool, Need, Pace, ReaderKind, Reservation, SMALL_BYTES};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// What a replay reserves while it reads this node's feed, and while it waits for peers, whose answers count as they arrive.
@@ -53,7 +53,8 @@ impl<'a> ReplayMemory<'a> {
     /// The need for a message in each pool. That of a user cannot be overdrawn.
     fn needs(&self, bytes: usize) -> impl Iterator<Item = Need> + use<> {
         let is_user = self.broker.user().is_some();
-        (is_user.then_some(Need::STRICT).into_iter()).chain([Need::of(bytes, is_user, self.pace)])
+        let in_node = Need::of(bytes, is_user, self.pace).by(ReaderKind::Replay);
+        (is_user.then_some(Need::STRICT).into_iter()).chain([in_node])
     }
 
     /// Another reservation in the pool of the node.
