@@ -39,6 +39,8 @@ pub struct Place {
     /// Whether the client takes no more output, and whether it has taken some since the last poll.
     is_blocked: AtomicBool,
     has_read: AtomicBool,
+    /// Whether the client has output that it reads from buffers that the node cannot see.
+    is_out_of_sight: AtomicBool,
     is_given_up: AtomicBool,
     /// Bytes that the kernel has to send before the socket has room again.
     unsent: AtomicUsize,
@@ -78,7 +80,9 @@ impl Place {
             ticks_from: Instant::now().checked_sub(uptime),
             ..Self::default()
         });
-        let (mut serving, mut stall) = (pin!(PLACE.scope(this.clone(), serving)), Stall::default());
+        let mut serving = pin!(PLACE.scope(this.clone(), serving));
+        let mut stall = Stall::default();
+        let mut out_of_sight = Stall::default();
         let serving = poll_fn(|context| {
             let has_memory = this.poll_wait(context);
             if serving.as_mut().poll(context).is_ready() {
@@ -86,12 +90,20 @@ impl Place {
             }
             this.end_wait(has_memory, context);
             let is_blocked = this.is_blocked.load(Relaxed);
-            let has_moved = this.has_read.swap(false, Relaxed) || !is_blocked;
+            let is_out_of_sight = this.is_out_of_sight.load(Relaxed);
+            let has_read = this.has_read.swap(false, Relaxed);
+            let has_moved = has_read || !is_blocked;
             if has_moved && let Some(time) = stall.end() {
                 this.pace.lock().on_waited(time);
             }
+            if has_read || !is_out_of_sight {
+                out_of_sight.end();
+            }
             if !is_blocked {
-                this.queue_members.set_stalled(false);
+                if is_out_of_sight {
+                    out_of_sight.watch(context);
+                }
+                this.queue_members.set_stalled(out_of_sight.is_stalled());
                 return Poll::Pending;
             }
             let untaken = || this.ends.get()?.as_ref()?.untaken();
@@ -149,9 +161,17 @@ impl Place {
     /// Notes whether the client has taken what it was offered.
     pub fn on_offered(&self, is_taken: bool) {
         self.is_blocked.store(!is_taken, Relaxed);
+        self.is_out_of_sight.store(false, Relaxed);
         if is_taken {
             self.has_read.store(true, Relaxed);
         }
+    }
+
+    /// Notes that the client has taken its output into buffers that the node cannot see, and asks for no more yet. It holds no memory,
+    /// so it never has to make room. But if this lasts, it is stalled for its queue groups.
+    pub fn on_out_of_sight(&self) {
+        self.is_blocked.store(false, Relaxed);
+        self.is_out_of_sight.store(true, Relaxed);
     }
 
     /// The client does not read. If it still does not when its connection ends, the kernel drops the rest of its output.

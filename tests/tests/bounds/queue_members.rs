@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{Delivery, Instance, Node};
+use bellwether::{Delivery, Instance, Node, Subscription};
 use bellwether_tests::deadline::under_load;
 use bellwether_tests::embedded::{json_draft, linked, subscribe};
 use bellwether_tests::{Client, Lab};
@@ -31,6 +31,9 @@ enum Protocol {
     WebSocketWithCredit,
     Phoenix,
     LongPoll,
+    /// The page hangs after an answer that a proxy may still be passing on.
+    LongPollAfterLargeAnswer,
+    Embedded,
 }
 
 /// The indexes of the nodes of the publisher, of the member that hangs, and of the member that reads.
@@ -46,6 +49,8 @@ async fn a_stalled_member_gets_no_turn_until_it_reads_again_with_any_protocol() 
         Protocol::WebSocketWithCredit,
         Protocol::Phoenix,
         Protocol::LongPoll,
+        Protocol::LongPollAfterLargeAnswer,
+        Protocol::Embedded,
     ];
     check_all(servers, &protocols, &[[0, 0, 0], [0, 0, 1], [0, 1, 1], [0, 1, 2]]).await;
 }
@@ -157,13 +162,14 @@ enum Member {
     Stream(Http),
     WithoutCredit(Http),
     Polling { page: Client, path: String },
+    Embedded(Box<Subscription>),
 }
 
 impl Member {
     async fn join(server: &Server, protocol: Protocol, topic: &str) -> Self {
         let pattern = format!("$queue:w:{topic}");
         let join = format!(r#"["1","1","events:{pattern}","phx_join",{{}}]"#);
-        let subscribe = |more| format!(r#"{{"op":"subscribe","id":"s","patterns":["events/{pattern}"]{more}}}"#);
+        let subscribe_frame = |more| format!(r#"{{"op":"subscribe","id":"s","patterns":["events/{pattern}"]{more}}}"#);
         let socket = async |path, frame: String, answer| {
             let mut socket = Http::web_socket(server.http, &owner(), path).await;
             socket.send_frame(&frame).await;
@@ -188,17 +194,23 @@ impl Member {
                 assert_eq!(client.status().await, 200);
                 Self::Stream(client)
             }
-            Protocol::WebSocket => Self::Stream(socket("/v1/socket", subscribe(""), "subscribed").await),
+            Protocol::WebSocket => Self::Stream(socket("/v1/socket", subscribe_frame(""), "subscribed").await),
             Protocol::WebSocketWithCredit => {
-                Self::WithoutCredit(socket("/v1/socket", subscribe(r#","credit":3"#), "subscribed").await)
+                Self::WithoutCredit(socket("/v1/socket", subscribe_frame(r#","credit":3"#), "subscribed").await)
             }
             Protocol::Phoenix => Self::Stream(socket("/socket/websocket?vsn=2.0.0", join, "phx_reply").await),
-            Protocol::LongPoll => {
+            Protocol::Embedded => Self::Embedded(subscribe(&server.node, Instance::Events, &pattern).await.into()),
+            Protocol::LongPoll | Protocol::LongPollAfterLargeAnswer => {
                 let mut page = Client::connect(server.http).await.with_token(&owner());
                 let opened = page.get("/socket/longpoll?vsn=2.0.0").await.json();
                 let path = format!("/socket/longpoll?vsn=2.0.0&token={}", opened["token"].as_str().unwrap());
                 page.post(&path, "text/plain", join).await;
                 assert!(page.get(&path).await.body.contains("phx_reply"));
+                if let Protocol::LongPollAfterLargeAnswer = protocol {
+                    let large = json_draft(topic, "job", format!(r#""{}""#, "x".repeat(3 * JOB_BYTES)));
+                    server.node.publish(Instance::Events, &large).unwrap();
+                    while page.get(&path).await.body.len() < 3 * JOB_BYTES {}
+                }
                 Self::Polling { page, path }
             }
         }
@@ -219,6 +231,7 @@ impl Member {
     /// Returns a text that does not end within the number of a job.
     async fn read(&mut self) -> String {
         match self {
+            Self::Embedded(subscription) => format!("#{}#", number_of(subscription.next().await)),
             Self::Polling { page, path } => page.get(path).await.body,
             Self::Stream(client) | Self::WithoutCredit(client) => {
                 let mut bytes = Vec::new();

@@ -246,8 +246,8 @@ impl Broker {
     }
 
     /// Advances the broker's time to `now`, the time since it started, and does what is due: evicts messages that are too
-    /// old, wakes the [watches](TopicWatch) of instances on disk, gives up catch-ups, and reports what queue groups have
-    /// dropped. Call it about once a second.
+    /// old, wakes the [watches](TopicWatch) of instances on disk, gives up catch-ups, reports what queue groups have
+    /// dropped, and notices their stalled members in this program. Call it about once a second.
     pub fn tick(&self, now: Duration) {
         self.inner.now_ms.store(now.as_millis() as u64, Ordering::Relaxed);
         for exchange in &self.inner.exchanges {
@@ -275,6 +275,7 @@ impl Broker {
             };
             exchange.finish(pushed);
             raised.iter().for_each(|signal| signal.notify());
+            exchange.embedded_members.tick(now);
         }
     }
 

@@ -9,6 +9,7 @@ pub mod matcher;
 mod backlog;
 mod broker;
 mod catch_up;
+mod embedded_members;
 mod gates;
 mod interest;
 mod on_the_way;

@@ -1,5 +1,5 @@
-//! The handle by which a listener says that a member of a queue group is stalled. The broker does not judge that itself: it
-//! cannot see what waits in a connection.
+//! The handle by which a listener says that a member of a queue group is stalled. The broker judges only
+//! [embedded members](crate::embedded_members) itself: it cannot see what waits in a connection.
 
 use std::sync::{Arc, Weak};
 
@@ -38,5 +38,10 @@ impl QueueMember {
     /// Whether the subscription was dropped.
     pub fn has_ended(&self) -> bool {
         self.worker.strong_count() == 0
+    }
+
+    /// Whether deliveries wait in its buffer.
+    pub(crate) fn has_unread(&self) -> bool {
+        self.worker.upgrade().is_some_and(|worker| worker.lock().ring.len() > 0)
     }
 }

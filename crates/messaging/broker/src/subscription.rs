@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker, ready};
 
@@ -29,6 +30,8 @@ pub struct Subscription {
     since: Since,
     /// Deliveries taken from the ring and not yet returned.
     ready: VecDeque<Delivery>,
+    /// Only for an [embedded member](crate::embedded_members) of a queue group.
+    has_read: Option<Arc<AtomicBool>>,
 }
 
 /// The feeds as they were when a subscription began.
@@ -82,7 +85,15 @@ impl Subscription {
             cursor,
             since,
             ready: VecDeque::new(),
+            has_read: None,
         }
+    }
+
+    /// Lets the broker notice when it is stalled, if it is a member of a queue group.
+    pub(crate) fn watch_as_embedded_member(&mut self) {
+        self.has_read = self
+            .queue_member()
+            .map(|member| self.exchange.embedded_members.add(member));
     }
 
     /// Returns the next delivery, or `None` once the node has stopped and everything was delivered, or the subscription
@@ -102,6 +113,7 @@ impl Subscription {
     /// Appends the next deliveries to `out`, up to the one that reaches `max_bytes`. False after the last one.
     #[doc(hidden)]
     pub fn poll_many(&mut self, context: &Context<'_>, max_bytes: usize, out: &mut VecDeque<Delivery>) -> Poll<bool> {
+        self.note_read();
         if self.ready.is_empty() {
             let waker = Some(context.waker());
             let read = (self.group.lock().ring).read_bytes(self.cursor, max_bytes, &mut self.ready, waker);
@@ -216,9 +228,18 @@ impl Subscription {
 
     #[inline]
     fn poll(&mut self, waker: Option<&Waker>) -> Poll<Option<Delivery>> {
+        self.note_read();
         match self.ready.pop_front() {
             Some(delivery) => Poll::Ready(Some(delivery)),
             None => self.read(waker),
+        }
+    }
+
+    /// The ring does not see each read, because it gives many deliveries at once.
+    #[inline]
+    fn note_read(&self) {
+        if let Some(has_read) = &self.has_read {
+            has_read.store(true, Ordering::Relaxed);
         }
     }
 

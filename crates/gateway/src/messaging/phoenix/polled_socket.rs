@@ -48,7 +48,7 @@ struct Waiting {
     /// Each with the large payload that belongs into it.
     messages: Vec<(String, Inserted)>,
     /// Set from a large answer until the next request. The client is still reading, from buffers that the node cannot see. So it
-    /// is not stalled, and the socket takes no further deliveries, for which it would have to make room.
+    /// need not make room, and the socket takes no further deliveries, which would take memory.
     is_reading: bool,
     ended: Option<Ended>,
     /// Waits for a message.
@@ -173,7 +173,10 @@ impl Carrier for PolledSocket {
         let (mut waiting, place) = (self.outgoing.0.lock(), Place::current());
         let reserved = self.reserved.get_or_insert_with(|| place.pool().count(0));
         reserved.set(waiting.messages.iter().map(|(text, _)| text.capacity()).sum());
-        place.on_offered(waiting.messages.is_empty() || waiting.is_reading);
+        match waiting.is_reading {
+            true => place.on_out_of_sight(),
+            false => place.on_offered(waiting.messages.is_empty()),
+        }
         if waiting.messages.is_empty() && !waiting.is_reading {
             if let Some((since, bytes)) = self.offered.take() {
                 place.on_taken(bytes, since.elapsed());

@@ -14,6 +14,7 @@ use super::state::State;
 use super::storage::StoredProgress;
 use crate::client_memory::ClientMemory;
 use crate::counters::{Counters, DropReason};
+use crate::embedded_members::EmbeddedMembers;
 use crate::feed_store::FeedStore;
 use crate::interest::SharedInterest;
 use crate::published_keys::PublishedKeys;
@@ -46,6 +47,7 @@ pub(crate) struct Exchange {
     pub(super) keys: PublishedKeys,
     /// See [`Broker::last_slow_client`](super::Broker::last_slow_client).
     pub(crate) last_slow_client: Mutex<Option<Arc<ClientInfo>>>,
+    pub(crate) embedded_members: EmbeddedMembers,
     /// False only if no group catches up. Read for each chunk of a stream, so without the lock.
     pub(super) may_catch_up: AtomicBool,
     /// The result of the last round of the [budget](super::budget). Also read for each chunk.
@@ -80,6 +82,7 @@ impl Exchange {
             own_from: AtomicU64::new(1),
             keys: PublishedKeys::default(),
             last_slow_client: Mutex::default(),
+            embedded_members: EmbeddedMembers::default(),
             may_catch_up: AtomicBool::new(false),
             is_swamped: AtomicBool::new(false),
             state,

@@ -72,7 +72,11 @@ impl Broker {
         if let Some(client) = &self.client {
             group.lock().ring.set_client(cursor, client.clone(), &exchange.memory);
         }
-        Ok(Subscription::new(exchange, group, cursor, since))
+        let mut subscription = Subscription::new(exchange, group, cursor, since);
+        if self.client.is_none() {
+            subscription.watch_as_embedded_member();
+        }
+        Ok(subscription)
     }
 
     /// The patterns that this node has subscriptions for. Hold the guard only briefly, because it blocks subscribing.

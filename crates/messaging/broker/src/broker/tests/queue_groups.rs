@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use bellwether_message::Instance::Alerts;
 
 use super::{broker, pattern, publish, remote, seqs, subscribe};
@@ -71,6 +73,36 @@ fn a_stalled_member_is_chosen_only_if_no_member_reads() {
     seat.chosen(1..=99, &mut of_peer);
     assert_eq!(of_peer, [(4, queue)]);
     assert_eq!(Vec::from_iter(stalled.iter_mut().flat_map(seqs)), [5]);
+}
+
+#[test]
+fn an_embedded_member_is_stalled_only_while_it_leaves_messages_unread_and_takes_none() {
+    let broker = broker();
+    let mut member = subscribe(&broker, "$queue:w:a");
+    let seat = broker.queue_seat(Alerts, samples::source("b"));
+    seat.join(&pattern("$queue:w:a"), u64::MAX);
+    let mut now = Duration::ZERO;
+    let mut goes_to_peer_after = |seconds| {
+        for _ in 0..seconds {
+            now += Duration::from_secs(1);
+            broker.tick(now);
+        }
+        let seq = publish(&broker, "a");
+        let mut of_peer = Vec::new();
+        seat.chosen(seq..=seq, &mut of_peer);
+        !of_peer.is_empty()
+    };
+    assert!(!goes_to_peer_after(60), "it had nothing to read");
+    for _ in 0..10 {
+        assert!(!goes_to_peer_after(0));
+    }
+    for _ in 0..10 {
+        assert!(!goes_to_peer_after(3), "it reads slowly");
+        member.try_next().unwrap();
+    }
+    assert!(goes_to_peer_after(5));
+    member.try_next().unwrap();
+    assert!(!goes_to_peer_after(1));
 }
 
 #[test]
