@@ -255,6 +255,11 @@ pub(crate) fn takes_memory(envelope: &Envelope) -> bool {
 
 /// Whether a page of a stream may wait for its client. A message that other connections hold takes no further memory.
 pub fn keeps_page(page: &Page, room: &mut ReadRoom) -> bool {
+    if let Some(bytes) = page.unloaded_bytes() {
+        // It waits for room for this size.
+        room.keeps(bytes);
+        return false;
+    }
     let mut messages = page.messages.iter().map(|message| &message.envelope);
     room.keeps(messages.clone().map(Envelope::cost).sum()) || !messages.any(takes_memory)
 }

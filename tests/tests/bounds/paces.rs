@@ -107,6 +107,16 @@ async fn join_by_polling(page: &mut Client) -> String {
     path
 }
 
+/// Reads at once, up to the [`END`] of a message.
+async fn read_to_end_of_message(mut client: Http) {
+    let mut read = Vec::new();
+    while !String::from_utf8_lossy(&read).contains(END) {
+        read.drain(..read.len().saturating_sub(END.len()));
+        read.reserve(64 * 1024);
+        assert!(soon("its message", client.0.read_buf(&mut read)).await.unwrap() > 0);
+    }
+}
+
 /// Creates a stream `s` at this node, for topics below `s`.
 async fn with_stream(server: &Server) {
     let stream = r#"PUT /v1/streams/s {"instance":"events","patterns":["s:*"]}"#;
@@ -324,15 +334,8 @@ async fn a_crowd_of_followers_that_crawl_holds_up_no_subscriber_and_no_get() {
         let message = draft(&Doors::topic("HTTP", 0), &text);
         server.node.publish(Instance::Events, &message).unwrap();
         witnesses.push(doors.request("GET /v1/kv/b/keys/k", "\r\n").await);
-        for mut witness in witnesses {
-            let mut read = Vec::new();
-            while !read
-                .rchunks(1_000)
-                .take(1)
-                .any(|last| String::from_utf8_lossy(last).contains(END))
-            {
-                assert!(soon("its message", witness.0.read_buf(&mut read)).await.unwrap() > 0);
-            }
+        for witness in witnesses {
+            read_to_end_of_message(witness).await;
         }
     };
     tokio::select! {
@@ -383,6 +386,50 @@ async fn a_value_that_has_to_wait_for_memory_is_loaded_only_then() {
     }
     // The node itself reads the file of a new stream once, at any time.
     assert!(read_while_waiting < 2 * VALUE_BYTES, "{read_while_waiting} bytes");
+}
+
+#[tokio::test]
+async fn followers_and_readers_at_another_node_load_a_message_only_once_there_is_memory() {
+    const VALUE_BYTES: usize = 900_000;
+    let (home, peer) = server_and_peer().await;
+    let other = serve(Lab::default(), peer);
+    let put = format!("PUT /v1/kv/b/keys/k {}{END}", "x".repeat(VALUE_BYTES));
+    home.prepare(["PUT /v1/kv/b".to_owned(), put]).await;
+    let get = "GET /v1/kv/b/keys/k";
+    let follow = "GET /v1/streams/KV_b/messages?format=ndjson&pattern=$nats:$KV:b:k";
+    let watch = "GET /v1/streams/KV_b/messages?format=ndjson&last_per_topic=true";
+    let get_by_nats = "DIRECT.GET.KV_b.$KV.b.k";
+    patiently("it knows the bucket", async || {
+        other.call(&owner(), get).await.status.is_success()
+    })
+    .await;
+    let at_home = [follow, watch].map(|request| (&home, request));
+    let elsewhere = [get, follow, watch, get_by_nats].map(|request| (&other, request));
+    for (server, request) in at_home.into_iter().chain(elsewhere) {
+        let read = async || {
+            if request == get_by_nats {
+                let mut nats = NatsClient::connect(server.nats, &owner()).await;
+                nats.request(request).await;
+                return assert!(nats.next().await.0 > VALUE_BYTES);
+            }
+            read_to_end_of_message(Doors::wide(server).request(request, "\r\n").await).await;
+        };
+        // The nodes themselves read the file of a new stream, at any time. So a single attempt without a load is enough.
+        let mut least_read = usize::MAX;
+        for _ in 0..4 {
+            let pool = &server.node.internals().client_memory().output;
+            patiently("the previous reader has gone", async || pool.used() < VALUE_BYTES).await;
+            let held = fill(server);
+            let before = bytes_read();
+            let meanwhile = async {
+                patiently("it waits", async || pool.has_waiters()).await;
+                least_read = least_read.min(bytes_read() - before);
+                drop(held);
+            };
+            tokio::join!(read(), meanwhile);
+        }
+        assert!(least_read < VALUE_BYTES, "{request}: {least_read} bytes");
+    }
 }
 
 /// The feeds of this node, of its earlier epoch on disk, and of a peer are dropped and read again many times.

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
 use bellwether_mesh::BoxFuture;
 use bellwether_message::{Envelope, Instance, MessageId, NodeId, Pattern, Topic};
-use bellwether_store::from_page_cache;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -398,15 +397,6 @@ impl Streams {
             }
             (page, _) => page,
         }
-    }
-
-    /// About the bytes of the newest message on a topic, without reading it. `None` unless this node is the home, and knows them
-    /// at once.
-    #[doc(hidden)]
-    pub fn size_of_newest(&self, name: &StreamName, topic: &str) -> Option<usize> {
-        let stream = self.0.serving.opened_by_name(name)?;
-        let row = from_page_cache(|| stream.topics.newest(topic))??;
-        Some(row.bytes as usize)
     }
 
     /// Reads a stream, and then waits for new messages. With [`last_per_topic`](ReadStream::last_per_topic), further

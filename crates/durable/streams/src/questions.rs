@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use self::backup::BackupCursor;
 pub(crate) use self::backup::{End, Head};
 pub(crate) use self::refused::Refused;
-use crate::requests::{ReadStream, StreamError, StreamFigures};
+use crate::requests::{ReadStream, StreamError, StreamFigures, Unloaded};
 use crate::rules::impairment::Impairment;
 use crate::rules::outlook::Leave;
 use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
@@ -226,6 +226,8 @@ pub(crate) struct PageHead {
     pub(crate) lineage: Option<Lineage>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) removed: Option<Removal>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unloaded: Option<Unloaded>,
 }
 
 /// The error for an answer of a home that cannot be decoded.

@@ -8,6 +8,7 @@ mod read;
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub use self::info::{GroupStates, SetOptions, SetOutcome, StreamFigures, StreamInfo};
 pub(crate) use self::problems::{HOME_BYTES, outage_of};
+pub(crate) use self::read::Unloaded;
 pub(crate) use self::read::literal_beginning;
 pub use self::read::{Page, ReadStream, StreamMessage};
 pub use crate::rules::append::{APPENDED_AS, Append, MAX_APPENDED, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED};

@@ -115,7 +115,13 @@ impl Router {
             last,
             lineage,
             removed,
+            unloaded,
         } = head.map_err(|refused| refused.of_stream(name, home))?;
+        // A message that another reader at this node holds takes no further memory.
+        if unloaded.is_some_and(|unloaded| self.held.lock().is_held(unloaded.number)) && read.max_loaded.is_some() {
+            let read = read.clone().loading_up_to(None);
+            return Box::pin(self.page_of((id, name), home, &read)).await;
+        }
         Ok(Page {
             messages: messages.into_iter().map(StreamMessage::new).collect(),
             through,
@@ -124,6 +130,7 @@ impl Router {
             last,
             lineage,
             removed,
+            unloaded,
         })
     }
 

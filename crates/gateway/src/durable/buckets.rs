@@ -24,7 +24,7 @@ use serde_json::{Map, Value, json};
 use crate::api::Api;
 use crate::durable::streams::{HomeQuery, changes_of, parse_limits, returns_default_copies};
 use crate::durable::streams::{add_remainders, check_known, check_name};
-use crate::http::admission::Trial;
+use crate::http::admission::{MaxKept, Unloaded};
 use crate::http::body::{parse_optional, read_within};
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameter, query_flag};
@@ -351,7 +351,7 @@ pub(crate) async fn get(
     Call { api, client, query }: Call<GetQuery>,
     path: InPath<2>,
     headers: HeaderMap,
-    trial: Trial,
+    MaxKept(max_kept): MaxKept,
 ) -> Result<Response, Refusal> {
     let [name, key] = path.all()?;
     let found = find(&api, &name).await?;
@@ -359,17 +359,14 @@ pub(crate) async fn get(
     may_receive_all(client.caller(), Bucket::INSTANCE, &[Pattern::from(topic.clone())])?;
     let values = api.node.streams().bucket(&found.bucket);
     let is_stale = query_flag("stale", query.stale.as_deref())?;
-    let size = || api.node.streams().size_of_newest(found.bucket.stream(), topic.as_str());
+    let values = if is_stale { values.stale() } else { values };
     // A client that has the value already gets a short answer.
-    if !headers.contains_key(header::IF_NONE_MATCH)
-        && let Some(unloaded) = trial.put_off(size)
-    {
-        return Ok(unloaded);
+    let max_loaded = max_kept.filter(|_| !headers.contains_key(header::IF_NONE_MATCH));
+    let page = values.page_of_newest(&topic, max_loaded).await?;
+    if let Some(bytes) = page.unloaded_bytes() {
+        return Ok(Unloaded(bytes).into_response());
     }
-    let newest = match is_stale {
-        true => values.stale().newest(&topic).await?,
-        false => values.newest(&topic).await?,
-    };
+    let newest = page.messages.into_iter().next();
     let Some(value) = newest.filter(has_value) else {
         let words = format!("the key `{key}` has no value in the bucket `{name}`");
         return Err(Refusal::new(Reason::UnknownKey, words));

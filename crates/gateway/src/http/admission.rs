@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::response::{IntoResponse, Response};
-use bellwether::{Node, SMALL_BYTES};
+use bellwether::Node;
 use bellwether_delivery::{Reason, Refusal, admit_subscriber, counted};
 use tokio::time::timeout;
 
@@ -15,25 +15,19 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 /// Whole answers up to this size do not count. The buffers of their connection are larger.
 const FREE_BYTES: u64 = 4 * 1024;
 
-/// Whether an answer is built while memory is short, and so may be dropped.
+/// The size of the largest answer that need not wait for memory. `None`: any size. A larger answer is dropped, and built again.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Trial {
-    is_on: bool,
-}
+pub(crate) struct MaxKept(pub(crate) Option<usize>);
 
-/// Marks the response of a handler that has not loaded its answer of this size. It is called again once there is room for that.
+/// The response of a handler that has not loaded its answer of this size. It is called again once there is room for that.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unloaded(pub(crate) usize);
 
-impl Trial {
-    pub(crate) const ON: Self = Self { is_on: true };
-
-    /// The response of a handler that should not load its answer yet. `size` gives the bytes of that, if they are known.
-    pub(crate) fn put_off(self, size: impl FnOnce() -> Option<usize>) -> Option<Response> {
-        let bytes = self.is_on.then(size)?.filter(|bytes| *bytes > SMALL_BYTES)?;
+impl IntoResponse for Unloaded {
+    fn into_response(self) -> Response {
         let mut response = ().into_response();
-        response.extensions_mut().insert(Unloaded(bytes));
-        Some(response)
+        response.extensions_mut().insert(self);
+        response
     }
 }
 

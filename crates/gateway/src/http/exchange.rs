@@ -12,7 +12,7 @@ use bellwether::{Need, ReadRoom, ReaderKind};
 use bellwether_delivery::{Handover, Place, Refusal, Transport};
 
 use crate::api::Api;
-use crate::http::admission::{Trial, Unloaded};
+use crate::http::admission::{MaxKept, Unloaded};
 use crate::http::body::{self, Share};
 use crate::http::client::{self, Client};
 use crate::http::{admission, cors, forwarded};
@@ -37,7 +37,7 @@ pub(crate) struct Exchange {
     pub(crate) client: Option<Client>,
     pub(crate) is_forwarded: bool,
     pub(crate) share: Share,
-    pub(crate) trial: Trial,
+    pub(crate) max_kept: MaxKept,
 }
 
 /// Answers a request.
@@ -78,7 +78,7 @@ async fn admit(connection: Arc<Connection>, mut request: Request) -> Response {
         client,
         is_forwarded,
         share: Share::default(),
-        trial: Trial::default(),
+        max_kept: MaxKept::default(),
     };
     let mut response = tokio::select! {
         biased;
@@ -128,7 +128,7 @@ async fn build(route: &Route, request: Request, exchange: Exchange) -> Result<Re
     let (head, _) = request.into_parts();
     if room.is_on_trial() && route.class.building_bytes > 0 {
         let on_trial = Exchange {
-            trial: Trial::ON,
+            max_kept: MaxKept(room.max_kept()),
             ..exchange.clone()
         };
         let response = (route.handler)(Request::from_parts(head.clone(), Body::empty()), on_trial).await;
@@ -167,6 +167,6 @@ arguments! {
     Transport = |exchange| exchange.connection.transport;
     Handover = |exchange| exchange.connection.handover.clone();
     Share = |exchange| exchange.share.clone();
-    Trial = |exchange| exchange.trial;
+    MaxKept = |exchange| exchange.max_kept;
     forwarded::Forwarded = |exchange| Self(exchange.is_forwarded);
 }

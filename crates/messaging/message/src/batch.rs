@@ -44,6 +44,11 @@ struct Inner {
 pub struct HeldMessages(HeldOnce<u64, Inner>);
 
 impl HeldMessages {
+    /// Whether a reader holds a message with this seq.
+    pub fn is_held(&self, seq: u64) -> bool {
+        self.0.is_held(&seq)
+    }
+
     /// Replaces a message that was read again by the copy that another reader holds. Only for one that
     /// [is alone](BatchBuilder::is_alone) in its batch.
     pub fn share(&mut self, message: &mut Envelope) {

@@ -9,7 +9,7 @@ mod stream_consumer;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether::audit::Change;
@@ -58,6 +58,10 @@ pub(crate) struct Call {
     new: Option<NewConsumer>,
     /// Nothing is read for it after this time.
     pub(super) until: Instant,
+    /// While memory is short, a value above this size is not loaded.
+    pub(super) max_loaded: Option<usize>,
+    /// The size of a value that was not loaded. The answer is void then.
+    pub(super) unloaded: OnceLock<usize>,
 }
 
 /// Headers and payload of the response to a request that fails.
@@ -117,6 +121,8 @@ impl Call {
             payload: payload.to_vec(),
             new,
             until: Instant::now() + READ_WITHIN,
+            max_loaded: None,
+            unloaded: OnceLock::new(),
         }
     }
 
@@ -129,13 +135,12 @@ impl Call {
             _ => outbox.room_for_request(request_bytes).await,
         };
         // A value that has to wait for memory is not loaded before.
-        let known_bytes = room.is_on_trial().then(|| self.size_of_value()).flatten();
-        if known_bytes.is_some_and(|bytes| !room.keeps(bytes)) {
-            room.end_trial().await;
-        }
+        self.max_loaded = room.max_kept();
         let mut answer = self.try_to_answer(&to, &outbox, &mut room).await;
-        if !room.keeps(answer.1.len()) {
+        let unloaded = self.unloaded.take();
+        if !room.keeps(unloaded.unwrap_or(answer.1.len())) || unloaded.is_some() {
             answer.1 = Vec::new();
+            self.max_loaded = None;
             room.end_trial().await;
             answer = self.try_to_answer(&to, &outbox, &mut room).await;
         }

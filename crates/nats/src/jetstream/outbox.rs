@@ -156,9 +156,9 @@ impl Frames {
 }
 
 impl Room {
-    /// Whether its answer may have to be dropped.
-    pub(crate) fn is_on_trial(&self) -> bool {
-        self.of_pool.as_ref().is_some_and(ReadRoom::is_on_trial)
+    /// The size of the largest answer that it [keeps](Self::keeps) at present. `None`: any size.
+    pub(crate) fn max_kept(&self) -> Option<usize> {
+        self.of_pool.as_ref()?.max_kept()
     }
 
     /// Whether an answer of this size may wait for the client. If not, read it again after [`end_trial`](Self::end_trial).

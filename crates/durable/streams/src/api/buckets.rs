@@ -6,7 +6,7 @@ use bellwether_message::bucket::{BUCKET_OPERATION, sets_value};
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Pattern, Topic};
 
 use super::Streams;
-use crate::requests::{Append, AppendError, ReadStream, StreamError, StreamMessage};
+use crate::requests::{Append, AppendError, Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Appended, Bucket, BucketError, Expect};
 
 /// What must be true of a key for a change.
@@ -186,10 +186,17 @@ impl BucketValues {
     /// The newest message on the topic of a key, which may have removed its value.
     #[doc(hidden)]
     pub async fn newest(&self, topic: &Topic) -> Result<Option<StreamMessage>, StreamError> {
+        let page = self.page_of_newest(topic, None).await?;
+        Ok(page.messages.into_iter().next())
+    }
+
+    /// The page with the [newest](Self::newest) message on a topic, which is [loaded up to](ReadStream::loading_up_to) this size.
+    #[doc(hidden)]
+    pub async fn page_of_newest(&self, topic: &Topic, max_loaded: Option<usize>) -> Result<Page, StreamError> {
         let mut read = ReadStream::new([Pattern::from(topic.clone())]).last_per_topic().max(1);
         read.is_stale = self.is_stale;
-        let page = self.streams.read(self.bucket.stream(), &read).await?;
-        Ok(page.messages.into_iter().next())
+        read.max_loaded = max_loaded;
+        self.streams.read(self.bucket.stream(), &read).await
     }
 }
 

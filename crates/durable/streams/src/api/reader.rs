@@ -130,18 +130,20 @@ impl StreamReader {
     pub async fn next_page(&mut self) -> Result<Option<Page>, StreamError> {
         let max = self.read.max;
         let page = self
-            .next_page_in(|_| std::future::ready((max, ())), |_, ()| true)
+            .next_page_in(|_| std::future::ready((max, ())), |()| None, |_, ()| true)
             .await?;
         Ok(page.map(|(page, ())| page))
     }
 
     /// Like [`next_page`](Self::next_page), for a caller with limited memory. Before each read, `room` is awaited for the
     /// number of messages, and for a reservation that is returned with the page. None is held while the reader waits for
-    /// new messages. A page that the caller does not `keep` is read again, and `room` then gets its reservation.
+    /// new messages. A page that the caller does not `keep` is read again, and `room` then gets its reservation. The caller must not
+    /// keep a page whose message was [not loaded](ReadStream::loading_up_to), because it exceeds `max_loaded`.
     #[doc(hidden)]
     pub async fn next_page_in<T, F: Future<Output = (usize, T)>>(
         &mut self,
         room: impl Fn(Option<T>) -> F,
+        max_loaded: impl Fn(&T) -> Option<usize>,
         keep: impl Fn(&Page, &mut T) -> bool,
     ) -> Result<Option<(Page, T)>, StreamError> {
         let mut refused = None;
@@ -155,6 +157,7 @@ impl StreamReader {
             if self.may_have_more(stored) {
                 let mut reservation;
                 (self.read.max, reservation) = room(refused.take()).await;
+                self.read.max_loaded = max_loaded(&reservation);
                 let before = (self.read.clone(), self.seen);
                 if let Some(page) = self.watch_page(stored).await? {
                     if !keep(&page, &mut reservation) {

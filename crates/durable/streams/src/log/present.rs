@@ -50,7 +50,8 @@ impl Unconfirmed<Page> {
     /// Returns a page as its `read` has asked for it. Without a majority, its messages are still given, since they never
     /// change, but not as the last ones.
     pub(super) async fn for_read(self, stream: &Stream, read: &ReadStream) -> Result<Page, StreamError> {
-        if read.is_stale {
+        // A read whose message was not loaded is repeated, and confirmed then.
+        if read.is_stale || self.0.unloaded.is_some() {
             return Ok(self.stale());
         }
         let page = self.0;

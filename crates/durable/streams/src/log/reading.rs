@@ -22,7 +22,7 @@ use super::moment::Moment;
 use super::present::Unconfirmed;
 use super::stream::Stream;
 use super::stub::is_stub;
-use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
+use crate::requests::{Page, ReadStream, StreamError, StreamMessage, Unloaded};
 use crate::rules::{Marker, NumberSet, Ranges, Removal};
 
 /// A page ends with the message that reaches this size in bytes.
@@ -400,7 +400,15 @@ impl Moment<'_> {
 
     /// Reads the next of the rows that were found.
     fn read_found(&self, read: &ReadStream, found: &mut Found) -> io::Result<Page> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        if let Some(unloaded) = self.first_too_large(read, found) {
+            return Ok(Page {
+                through: read.after,
+                unloaded: Some(unloaded),
+                ..Page::default()
+            });
+        }
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         while bytes < PAGE_BYTES
             && rows.len() < read.max
             && let Some(row) = found.rows.pop_front()
@@ -424,6 +432,17 @@ impl Moment<'_> {
             is_end: through >= found.end,
             pending: found.pending,
             ..Page::default()
+        })
+    }
+
+    /// The first message of the next page for which the reader has no memory. A message that another reader holds takes none.
+    fn first_too_large(&self, read: &ReadStream, found: &Found) -> Option<Unloaded> {
+        let max_loaded = read.max_loaded?;
+        let is_too_large = |row: &&Row| row.bytes as usize > max_loaded && !self.stream.held.lock().is_held(row.number);
+        let row = found.rows.iter().take(read.max).find(is_too_large)?;
+        Some(Unloaded {
+            number: row.number,
+            bytes: row.bytes as usize,
         })
     }
 

@@ -46,6 +46,9 @@ pub struct ReadStream {
     /// See [`looking_up`](Self::looking_up).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_lookup: bool,
+    /// See [`loading_up_to`](Self::loading_up_to).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_loaded: Option<usize>,
 }
 
 impl ReadStream {
@@ -63,6 +66,7 @@ impl ReadStream {
             is_as_of_until: false,
             is_watching: false,
             is_lookup: false,
+            max_loaded: None,
         }
     }
 
@@ -107,6 +111,15 @@ impl ReadStream {
     #[must_use]
     pub fn looking_up(mut self) -> Self {
         self.is_lookup = true;
+        self
+    }
+
+    /// Says that the reader has no memory for a message above this size. If the index shows such a message, the page has only
+    /// [its size](Page::unloaded_bytes). A read that searches the files still returns it, as does a home of release 0.9.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loading_up_to(mut self, bytes: Option<usize>) -> Self {
+        self.max_loaded = bytes;
         self
     }
 
@@ -184,9 +197,23 @@ pub struct Page {
     pub lineage: Option<Lineage>,
     /// Number of the last message in the state that the page shows.
     pub(crate) last: Option<u64>,
+    pub(crate) unloaded: Option<Unloaded>,
+}
+
+/// A message that is [too large](ReadStream::loading_up_to) for its reader at present.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Unloaded {
+    pub(crate) number: u64,
+    pub(crate) bytes: usize,
 }
 
 impl Page {
+    /// The size of a message that was [not loaded](ReadStream::loading_up_to). The page then says nothing else: repeat the read.
+    #[doc(hidden)]
+    pub fn unloaded_bytes(&self) -> Option<usize> {
+        self.unloaded.map(|unloaded| unloaded.bytes)
+    }
+
     /// The number of the last message, if the read has begun after a higher one. That may be of another stream.
     pub fn beyond_end(&self) -> Option<u64> {
         self.last.filter(|last| *last < self.through)

@@ -133,6 +133,7 @@ impl Router {
             last: page.last,
             lineage: page.lineage,
             removed: page.removed,
+            unloaded: page.unloaded,
         };
         let messages = Vec::from_iter(page.messages.into_iter().map(|message| message.envelope));
         Some(frame(&OrRefused::Ok(head), &messages))

@@ -231,7 +231,7 @@ type Read = (StreamReader, Result<Option<(Page, ReadRoom)>, StreamError>);
 
 async fn next(mut reader: StreamReader, node: Node) -> Read {
     let room = |refused| reserve_read(&node, refused);
-    let page = reader.next_page_in(room, keeps_page).await;
+    let page = reader.next_page_in(room, ReadRoom::max_kept, keeps_page).await;
     (reader, page)
 }
 

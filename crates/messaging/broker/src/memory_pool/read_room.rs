@@ -48,6 +48,15 @@ impl ReadRoom {
         self.trial.is_some()
     }
 
+    /// The size of the largest result that it [keeps](Self::keeps) at present. A larger one need not be loaded. `None`: any size.
+    pub fn max_kept(&self) -> Option<usize> {
+        let trial = self.trial.as_ref()?;
+        let is_kept = |bytes| self.reserved.is_admitted(Need::of(bytes, false, trial.pace));
+        // Needs change in about these steps.
+        let sizes = (SMALL_BYTES..self.bytes + SMALL_BYTES).step_by(SMALL_BYTES);
+        Some(sizes.take_while(|bytes| is_kept(*bytes)).last().unwrap_or(SMALL_BYTES))
+    }
+
     /// Whether a result of this size may wait for its client. Returns the memory that the result does not need.
     pub fn keeps(&mut self, bytes: usize) -> bool {
         self.reserved.set(bytes);

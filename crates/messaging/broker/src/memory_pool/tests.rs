@@ -202,6 +202,7 @@ fn at_a_full_pool_a_read_keeps_no_large_result_until_it_has_waited() {
     let Poll::Ready(mut room) = poll(&mut Box::pin(reserving)) else {
         panic!("a read waits")
     };
+    assert_eq!(room.max_kept(), Some(LARGE_BYTES));
     assert!(room.keeps(LARGE_BYTES) && !room.keeps(LARGE_BYTES + 1));
     let mut waiting = Box::pin(room.end_trial());
     assert!(poll(&mut waiting).is_pending() && pool.used() == 8 * MIB);

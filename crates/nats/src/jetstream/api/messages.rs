@@ -7,9 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Call, read};
 use crate::headers::{self, Line};
-use crate::jetstream::config::patterns_of_filter;
 use crate::jetstream::error::ApiError;
-use crate::jetstream::home::home_name;
 use crate::jetstream::stream::{Stream, sequence_of};
 use crate::message_encoder::MessageEncoder;
 
@@ -52,15 +50,6 @@ impl Call {
             direct_headers(&stream, &subject, &envelope),
             envelope.payload().to_vec(),
         ))
-    }
-
-    /// About the bytes of the value that a direct get names in its subject, as clients of buckets do, if they are known at once.
-    pub(super) fn size_of_value(&self) -> Option<usize> {
-        let name = home_name(self.request.stream())?;
-        let topics = patterns_of_filter(self.request.after_stream()?, self.server.naming).ok()?;
-        let streams = self.server.node.streams();
-        let sizes = topics.iter().map(|topic| streams.size_of_newest(&name, topic.as_str()));
-        sizes.flatten().max()
     }
 
     async fn find(&self, stream: &Stream, request: &Map<String, Value>) -> Result<(Envelope, String), ApiError> {

@@ -132,7 +132,7 @@ impl Source {
     async fn next(self: Arc<Self>, mut reader: StreamReader) -> Option<(StreamReader, Page, Room)> {
         loop {
             let read = reader
-                .next_page_in(|refused| self.room(refused), Room::keeps_page)
+                .next_page_in(|refused| self.room(refused), Room::max_kept, Room::keeps_page)
                 .await;
             self.is_short_of_room.store(false, Ordering::Relaxed);
             match read {

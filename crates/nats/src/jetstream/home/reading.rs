@@ -1,6 +1,6 @@
 //! Finds messages of a stream with a home, and where its consumers begin.
 
-use bellwether::streams::{ReadStream, StreamError, StreamMessage, StreamName};
+use bellwether::streams::{Page, ReadStream, StreamError, StreamMessage, StreamName};
 use bellwether::{Pattern, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -50,18 +50,33 @@ impl ServerContext {
         name: &StreamName,
         patterns: &[Pattern],
     ) -> Result<Option<StreamMessage>, ApiError> {
+        Ok(self.last_page_of(name, patterns, None).await?.messages.pop())
+    }
+
+    /// A page with only the last message that these patterns select, unless a message was [not loaded](ReadStream::loading_up_to).
+    pub(super) async fn last_page_of(
+        &self,
+        name: &StreamName,
+        patterns: &[Pattern],
+        max_loaded: Option<usize>,
+    ) -> Result<Page, ApiError> {
         let mut read = ReadStream::new(patterns.iter().cloned())
             .last_per_topic()
             .max(PAGE)
+            .loading_up_to(max_loaded)
             .looking_up();
         let mut last = None;
         loop {
             let page = self.node.streams().read(name, &read).await;
-            let page = page.map_err(ApiError::of_stream)?;
+            let mut page = page.map_err(ApiError::of_stream)?;
+            if page.unloaded_bytes().is_some() {
+                return Ok(page);
+            }
             read.after = page.through;
-            last = page.messages.into_iter().next_back().or(last);
+            last = page.messages.pop().or(last);
             if page.is_end {
-                return Ok(last);
+                page.messages = Vec::from_iter(last);
+                return Ok(page);
             }
         }
     }

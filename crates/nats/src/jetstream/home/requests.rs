@@ -169,7 +169,16 @@ impl Call {
         };
         may_receive_all(self.session.caller(), stream.instance(), &selected)?;
         let found = match (last, next) {
-            (Some(_), _) => self.server.last_of(name, &patterns).await?,
+            (Some(_), _) => {
+                // With wildcards, the message that is too large may not be the last.
+                let names_topics = !patterns.is_empty() && patterns.iter().all(|pattern| pattern.is_literal());
+                let max_loaded = self.max_loaded.filter(|_| names_topics);
+                let mut page = self.server.last_page_of(name, &patterns, max_loaded).await?;
+                if let Some(bytes) = page.unloaded_bytes() {
+                    self.unloaded.get_or_init(|| bytes);
+                }
+                page.messages.pop()
+            }
             (None, Some(_)) => {
                 self.server
                     .next_after(name, number.saturating_sub(1), &patterns)

@@ -65,7 +65,7 @@ impl Moment<'_> {
                     }
                 }
             }
-            if page.is_end || !page.messages.is_empty() || page.removed.is_some() {
+            if page.is_end || !page.messages.is_empty() || page.removed.is_some() || page.unloaded.is_some() {
                 return Ok(page);
             }
             read.after = page.through;
