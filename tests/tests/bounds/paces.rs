@@ -330,6 +330,7 @@ async fn a_crowd_of_followers_that_crawl_holds_up_no_subscriber_and_no_get() {
         let is_crowded = async || memory.output.has_waiters() && !memory.output.admits(need);
         patiently("the crowd fills the reserve", is_crowded).await;
         settled().await;
+        let closed_before = memory.closed.value();
         let mut witnesses = doors.subscribers("HTTP", 0..1).await;
         let message = draft(&Doors::topic("HTTP", 0), &text);
         server.node.publish(Instance::Events, &message).unwrap();
@@ -337,6 +338,7 @@ async fn a_crowd_of_followers_that_crawl_holds_up_no_subscriber_and_no_get() {
         for witness in witnesses {
             read_to_end_of_message(witness).await;
         }
+        assert_eq!(memory.closed.value(), closed_before, "no follower had to go for them");
     };
     tokio::select! {
         () = crawling => {}
