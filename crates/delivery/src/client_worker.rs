@@ -26,7 +26,6 @@ pub struct ClientWorker {
     worker: Worker,
     /// Jobs that were taken, and wait for the memory to send them.
     waiting: Vec<Job>,
-    warning: Option<String>,
     _permit: Permit,
 }
 
@@ -44,7 +43,6 @@ impl ClientWorker {
     ) -> Result<Self, Refusal> {
         refuse_user(session.caller(), "work")?;
         let known = node.group(name);
-        let is_new = known.is_none();
         let settings = match known {
             None => create(node, session.caller(), name, topics)?,
             Some(settings) if topics.is_empty() || works_on(&settings, topics) => settings,
@@ -52,11 +50,6 @@ impl ClientWorker {
         };
         check_access(node, session.caller(), name, &settings)?;
         let permit = session.permit_subscription()?;
-        let warning = memory_warning(node, &settings).filter(|_| is_new);
-        if let Some(warning) = &warning {
-            // A client that polls has no first item that could have it.
-            tracing::info!(group = %name, warning, "a worker has created a work group");
-        }
         Ok(Self {
             node: node.clone(),
             session: session.clone(),
@@ -64,14 +57,8 @@ impl ClientWorker {
             settings,
             worker: node.work(name)?,
             waiting: Vec::new(),
-            warning,
             _permit: permit,
         })
-    }
-
-    /// What a crash costs, if this worker has created the group in an instance in memory.
-    pub fn warning(&self) -> Option<&str> {
-        self.warning.as_deref()
     }
 
     /// Name of the group.
@@ -178,17 +165,6 @@ impl Drop for ClientWorker {
     fn drop(&mut self) {
         self.waiting.drain(..).for_each(Job::hand_back);
     }
-}
-
-/// What a crash costs a group with these settings, if anything.
-pub fn memory_warning(node: &Node, settings: &GroupSettings) -> Option<String> {
-    let instance = settings.instance;
-    (settings.stream.is_none() && !node.is_on_disk(instance)).then(|| {
-        format!(
-            "`{instance}` is kept in memory: waiting messages survive a clean stop, but a crash loses those that the node \
-             has published; to prevent that, work on a stream, or set `storage = \"disk\"` in [instances.{instance}]"
-        )
-    })
 }
 
 /// Creates a group that works on `topics`, if the client may.

@@ -71,7 +71,7 @@ pub use self::client_stream::ClientStream;
 pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
 };
-pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
+pub use self::client_worker::{ClientWorker, MAX_CAPACITY};
 pub use self::connections::{
     Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber, admit_without_socket, open_session, serve_without_socket,
 };

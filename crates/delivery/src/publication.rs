@@ -1,6 +1,7 @@
 //! A message that a client publishes, whatever protocol and format it used.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -10,7 +11,7 @@ use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
 use bellwether::look_alike_warning;
 use bellwether::messages::{ContentType, EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
-use bellwether::publishing::{PublishedOnce, Searched, Wakeups};
+use bellwether::publishing::{PublishedOnce, Publisher, Searched, Wakeups};
 use bellwether::streams::APPENDED_AS;
 use bellwether::{Confirm, Draft, Instance, MessageId, Node, Timestamp, Topic};
 use bellwether_access::{Caller, Session};
@@ -67,11 +68,13 @@ impl Publication {
 
     /// Publishes messages like this one at once, with payloads whose content type was [detected](ContentType::detect). Returns
     /// how many. It stops at the first that may have to wait or be refused: [publish](Self::publish) that one by itself.
+    /// `unwritten` grows by the seqs whose answer has to wait until they are written to their spools.
     pub fn publish_together<'a>(
         &self,
         payloads: impl Iterator<Item = (&'a ContentType, &'a [u8])>,
         node: &Node,
         session: &Session,
+        unwritten: &mut Option<RangeInclusive<u64>>,
     ) -> usize {
         let (instance, mut payloads) = (self.instance, payloads.peekable());
         let Some(&(content_type, payload)) = payloads.peek().filter(|_| self.is_immediate(node, session)) else {
@@ -105,7 +108,17 @@ impl Publication {
         while published < alike.len() {
             // The node may take fewer, such as on a topic with another spelling.
             let part = alike.iter().skip(published).take(TOGETHER).copied();
-            let (seqs, outcome) = node.internals().publish_many(instance, &mut draft, part, &mut wakeups);
+            let (seqs, outcome) =
+                node.internals()
+                    .publish_many(Publisher::Answered, instance, &mut draft, part, &mut wakeups);
+            if !seqs.is_empty()
+                && node
+                    .internals()
+                    .is_unwritten(&node.internals().id_of(instance, seqs.end - 1))
+            {
+                let first = unwritten.as_ref().map_or(seqs.start, |earlier| *earlier.start());
+                *unwritten = Some(first..=seqs.end - 1);
+            }
             published += seqs.count();
             if outcome.is_err() {
                 break;
@@ -153,8 +166,8 @@ impl Publication {
         check_not_of_process(node, self.instance, &self.draft.topic)
     }
 
-    /// Counts the message against the client's limits, and checks it against its event type. Then it waits for capacity,
-    /// if its publisher asks for that. Keep the result until the message is published.
+    /// Counts the message against the client's limits, and checks it against its event type. Then it waits while the disk or
+    /// the stream of its topic is behind, and for subscribers if its publisher asks for that. Keep the result until the message is published.
     ///
     /// # Errors
     /// [`Refusal`]
@@ -170,12 +183,16 @@ impl Publication {
             .check_ahead(self.instance, &self.draft, &self.draft.payload);
         let checked = checking.ended().await;
         let Some(within) = self.assurance.wait else {
+            // A delayed message meets its spools when it is due.
+            if self.assurance.due.is_none() {
+                node.internals().spool_room(self.instance, &self.draft.topic).await;
+            }
             return Ok(checked);
         };
         let topic = canonical_topic(self.instance, &self.draft.topic);
         if !node.room(self.instance, topic.as_str(), within).await {
             let words = format!(
-                "no capacity within {} s: a peer or a subscriber reads more slowly than you publish; nothing was published",
+                "no capacity within {} s: a peer, a stream or a subscriber reads more slowly than you publish; nothing was published",
                 within.as_secs()
             );
             return Err(Refusal::new(Reason::NoRoom, words));

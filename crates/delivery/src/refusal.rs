@@ -247,6 +247,8 @@ reasons! {
     Excluded 409 "excluded"
     /// No capacity became free in time: subscribers read more slowly than messages are published.
     NoRoom 503 "no_room"
+    /// A stream or work group needs the message, and the node keeps as many for it as it may. Nothing was published.
+    SpoolFull 507 "spool_full"
     /// The instance is kept on disk, and the disk is full. Nothing was published.
     DiskFull 507 "disk_full"
     /// The instance is kept on disk, and the disk takes no messages. Nothing was published.

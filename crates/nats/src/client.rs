@@ -74,7 +74,7 @@ pub(crate) struct Client {
     subscriptions: Subscriptions,
     pub(crate) turn: Turn,
     confirmations: Confirmations,
-    /// The last message published in each instance on disk, if it may not be stored yet.
+    /// The last message published in each instance, if it may not be on disk yet.
     unstored: Vec<MessageId>,
     /// Whether the node has failed to keep something that the client has sent. No `PONG` may follow that.
     has_lost_message: bool,
@@ -278,11 +278,12 @@ impl CapacityCheck {
         self.check(node, (instance, topic))
     }
 
-    /// Returns a short pause if the mesh has no capacity for more on the topic.
+    /// Returns a short pause if the mesh has no capacity for more on the topic, or a wait for its disk or stream.
     fn check(&mut self, node: &Node, (instance, topic): (Instance, &Topic)) -> Option<Hold> {
         *self = Self::default();
         let (node, topic) = (node.clone(), topic.clone());
         let mut capacity = Box::pin(async move {
+            node.internals().spool_room(instance, &topic).await;
             node.room(instance, topic.as_str(), MAX_WAIT).await;
         });
         let is_free = capacity

@@ -49,6 +49,7 @@ impl Adapter for OfNode {
                     Error::failed(NOT_JOINED)
                 });
             }
+            self.0.internals().spool_room(instance, &draft.topic).await;
             let id = self.0.publish(instance, &draft).map_err(Error::failed)?;
             (self.0.stored(&id).await).map_err(|err| Error::Uncertain(err.into()))?;
             Ok(id)

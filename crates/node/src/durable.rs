@@ -6,6 +6,7 @@ pub(crate) mod inventory;
 pub(crate) mod kept;
 pub mod processes;
 pub(crate) mod retiring;
+pub(crate) mod spool_alerts;
 pub mod streams;
 pub(crate) mod uncaptured;
 pub mod work;
@@ -22,6 +23,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use self::inventory::Inventories;
 use self::streams::HostOfStreams;
+use self::uncaptured::StreamSpools;
 use crate::messaging::Messaging;
 use crate::node::Node;
 
@@ -33,6 +35,7 @@ pub(crate) struct Durable {
     retiring_turn: Semaphore,
     groups: Groups,
     streams: Arc<NodeStreams>,
+    stream_spools: StreamSpools,
     processes: Processes,
 }
 
@@ -55,9 +58,11 @@ impl Durable {
                 spans: bus.spans.publish_observer(),
             }),
         });
+        // Before the streams of this node read their topics.
+        let stream_spools = StreamSpools::open(bus, &streams);
         streams.start();
         let inboxes = Arc::new(Inboxes::default());
-        let messages = work::messages(&streams, &inboxes);
+        let messages = work::messages(bus, &streams, &inboxes);
         let folder = (bus.disk().clone(), StateFolder::groups(data_dir, &broker.source().node));
         let groups = Groups::start(broker, mesh, work_streams, supervisor, folder, messages);
         streams.served().set_groups(groups.states());
@@ -74,6 +79,7 @@ impl Durable {
             retiring_turn: Semaphore::new(1),
             groups,
             streams,
+            stream_spools,
             processes: parts.into_processes(),
         }
     }
@@ -92,6 +98,10 @@ impl Node {
 
     pub(crate) fn groups_state(&self) -> &Groups {
         &self.durable().groups
+    }
+
+    pub(crate) fn stream_spools(&self) -> &StreamSpools {
+        &self.durable().stream_spools
     }
 
     pub(crate) fn streams_state(&self) -> &Arc<NodeStreams> {

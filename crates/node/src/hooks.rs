@@ -21,14 +21,9 @@ pub(crate) fn on_published(node: &Node, instance: Instance, draft: &Draft, seq: 
     ReportingNode::on_published(node.reporting(), instance, draft, seq);
 }
 
-/// A delayed message waits in memory, where a crash would lose it.
+/// A delayed message waits in memory because the disk is broken, where a crash would lose it.
 pub(crate) fn on_delayed(node: &Node) {
     node.inventories().on_delayed();
-}
-
-/// An instance that was kept in memory is on disk from now on.
-pub(crate) fn on_kept_on_disk(node: &Node, instance: Instance) {
-    node.groups_state().keep_on_disk(instance);
 }
 
 /// Returns the work that only the forgotten member had.

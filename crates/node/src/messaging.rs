@@ -1,5 +1,6 @@
 //! The bus: publishing, subscribing, members, and the feeds on disk.
 
+mod boot;
 pub(crate) mod clean_stops;
 pub(crate) mod epoch_file;
 pub mod event_types;
@@ -18,6 +19,7 @@ pub(crate) mod spans;
 #[cfg(not(feature = "otel"))]
 #[path = "messaging/no_spans.rs"]
 pub(crate) mod spans;
+mod spools;
 pub(crate) mod starting;
 pub(crate) mod storage;
 pub(crate) mod stored_names;
@@ -43,6 +45,7 @@ use self::later::LaterMessages;
 use self::presence::Presence;
 use self::publishing::Elsewhere;
 use self::spans::Spans;
+use self::spools::SpoolDisk;
 use self::storage::Feeds;
 use self::witness::Witness;
 use crate::directory_lock::DirectoryLock;
@@ -74,6 +77,7 @@ pub(crate) struct Messaging {
     pub(crate) clean_stops: CleanStops,
     pub(crate) spans: Spans,
     pub(crate) feeds: Feeds,
+    pub(crate) spools: SpoolDisk,
     pub(crate) history: Option<Arc<NodeHistory>>,
     pub(crate) event_types: EventTypes,
     pub(crate) later: LaterMessages,

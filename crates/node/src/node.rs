@@ -50,8 +50,8 @@ impl Node {
         NodeBuilder::new(name)
     }
 
-    /// Waits until a message that this node has published survives a crash and a power failure. Returns at once if its
-    /// instance is kept in memory. Cancel safe.
+    /// Waits until a message that this node has published survives a crash and a power failure. In an instance in memory, it
+    /// waits only for a message that a stream or work group needs, until that survives a crash. Cancel safe.
     ///
     /// # Errors
     /// [`NotStored`]: the message is published, but not on disk.

@@ -114,7 +114,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         MetricWarning | SeriesLimit => scene!(programs::one_reports_too_much),
         ServicesUnrouted => scene!(programs::one_would_page_nobody),
         DeadLetters => scene!(programs::give_up_a_job),
-        WorkersAbsent | JobsAtRisk | JobsDeleted | WorkLost | ProcessStuck => {
+        WorkersAbsent | JobsAtRisk | SpoolFilling | JobsDeleted | WorkLost | ProcessStuck => {
             scene!(programs::leave_jobs_undone)
         }
         EndpointDisabled => scene!(programs::a_receiver_is_gone),

@@ -82,6 +82,7 @@ impl From<PublishError> for Refusal {
             PublishError::Excluded { .. } => Self::new(Reason::Excluded, err.to_string()),
             PublishError::Mismatch { words, paths } => Self::at_paths(Reason::SchemaMismatch, paths, words),
             PublishError::UnknownVersion { words } => Self::new(Reason::UnknownVersion, words),
+            PublishError::SpoolFull { .. } => Self::new(Reason::SpoolFull, err.to_string()),
             PublishError::Storage(problem) => {
                 let reason = match problem {
                     StorageProblem::Full => Reason::DiskFull,

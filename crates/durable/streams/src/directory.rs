@@ -205,6 +205,11 @@ impl Directory {
         })
     }
 
+    /// Calls `visit` with each definition, also of deleted streams. The directory is locked meanwhile.
+    pub fn for_each(&self, visit: impl FnMut(&Definition)) {
+        self.with_table(|table| table.definitions.all().for_each(visit));
+    }
+
     /// Whether a stream has the jobs of a process.
     pub fn is_log_of_process(&self, id: StreamId) -> bool {
         self.with_table(|table| {

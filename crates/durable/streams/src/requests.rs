@@ -11,5 +11,7 @@ pub(crate) use self::problems::{HOME_BYTES, outage_of};
 pub(crate) use self::read::Unloaded;
 pub(crate) use self::read::literal_beginning;
 pub use self::read::{Page, ReadStream, StreamMessage};
-pub use crate::rules::append::{APPENDED_AS, Append, MAX_APPENDED, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED};
+pub use crate::rules::append::{
+    APPENDED_AS, Append, MAX_APPENDED, MISSED_BEFORE, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED,
+};
 pub(crate) use crate::rules::append::{RESERVED_HEADERS, message_id, request_key, version_of};

@@ -6,16 +6,15 @@ mod feed;
 mod group;
 mod groups;
 mod interest;
-mod kept;
 mod letters;
 mod origins;
 mod own_work;
 mod questions;
 mod queue;
 mod retention;
+mod saved;
 mod source;
 mod takers;
-mod tally;
 mod task;
 mod worker;
 

@@ -8,9 +8,7 @@ use bellwether::audit::Change;
 use bellwether::streams::StreamSettings;
 use bellwether::work::{GroupBegin, GroupError, GroupFigures, GroupName, GroupSettings};
 use bellwether::{Node, NodeId};
-use bellwether_delivery::{
-    Refusal, check_has_own_settings, may_affect_endpoint, may_receive_all, memory_warning, pattern_warning,
-};
+use bellwether_delivery::{Refusal, check_has_own_settings, may_affect_endpoint, may_receive_all, pattern_warning};
 use bellwether_delivery::{Selecting, may_define};
 use bellwether_text::quantity::Unit;
 use bellwether_text::without_middle;
@@ -188,7 +186,6 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         return Err(Refusal::bad_field(words));
     }
     let warning = pattern_warning(&settings.patterns);
-    let in_memory = memory_warning(&api.node, &settings);
     let present = api.node.group(&name);
     // A group without patterns has all messages of its stream.
     let of_stream = stream.as_ref().filter(|_| settings.patterns.is_empty());
@@ -199,8 +196,6 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     may_define(&client, Selecting::Group(settings.instance, patterns), selecting)?;
     let before = json!(present);
     let is_new = api.node.set_group(&name, settings)?;
-    let warnings = in_memory.filter(|_| is_new).into_iter().chain(warning);
-    let warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     tracing::info!(group = %name, by = client.name(), is_new, "a client has set a work group");
     client.audit(Change::between(
         GROUP,

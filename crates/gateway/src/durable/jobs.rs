@@ -29,8 +29,6 @@ struct Started<'a> {
     group: &'a str,
     capacity: u32,
     ack_wait_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<&'a str>,
 }
 
 impl Items for Jobs {
@@ -41,7 +39,6 @@ impl Items for Jobs {
             group: self.worker.group().as_str(),
             capacity: self.capacity,
             ack_wait_ms: self.worker.ack_wait_ms(),
-            warning: self.worker.warning(),
         };
         out.format.notice("started", started, None, out.chunk.tail());
     }

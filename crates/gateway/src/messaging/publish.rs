@@ -110,7 +110,7 @@ list_routes! {
     ///   instance?: Instance, data?: any, not data data_base64}
     POST "/v1/publish/{instance}/{*topic}" publish = publish, is for_programs for_users, needs OfPath, with TRACE RELATIONS ASSURANCE,
         errors BadInstance BadTopic ReservedTopic BadContentType BadJson BadField TooManyCalls BadCloudEvent NoRoom TooFewPeers NoResponders
-            UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
+            UnknownOutcome SpoolFull TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 
     /// The instances in which this client may publish
     /// 200 {instances: Instance[]} - those with a topic that the client may publish to
@@ -146,7 +146,7 @@ list_routes! {
     /// Headers = {*: text|text[]}
     POST "/v1/publish" publish_body = publish_body, is for_programs for_users, needs Publish, with TRACE ASSURANCE,
         errors BadInstance BadTopic ReservedTopic BadField BadContentType BadJson BadCloudEvent TooManyCalls NoRoom
-            TooFewPeers NoResponders UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
+            TooFewPeers NoResponders UnknownOutcome SpoolFull TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 }
 
 with_publish_options! {

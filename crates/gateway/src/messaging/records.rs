@@ -4,12 +4,14 @@
 //! 200 only if nothing could be gained by a repetition, and some record was published.
 
 use std::future::poll_fn;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bellwether::Instance;
 use bellwether::messages::ContentType;
 use bellwether_delivery::{Outcome, PendingPublishes, Publication, Reason, Refusal, SessionWatch, Turn};
 use bellwether_text::{Line, Lines, marked_text};
@@ -73,6 +75,8 @@ pub(crate) struct Records<'a> {
     pending: PendingPublishes<u64>,
     turn: Turn,
     tally: Tally,
+    /// The seqs on `events` that were published together, if a spool has yet to write some.
+    unwritten: Option<RangeInclusive<u64>>,
 }
 
 /// Publishes the records of a body in order, each like `model`.
@@ -119,6 +123,7 @@ impl<'a> Records<'a> {
             pending: PendingPublishes::default(),
             turn: Turn::new(TURN_RECORDS),
             tally: Tally::default(),
+            unwritten: None,
         }
     }
 
@@ -229,7 +234,7 @@ impl<'a> Records<'a> {
         let payloads = run
             .iter()
             .map(|(_, content_type, payload)| (content_type, &payload[..]));
-        let published = model.publish_together(payloads, &self.api.node, self.client.session());
+        let published = model.publish_together(payloads, &self.api.node, self.client.session(), &mut self.unwritten);
         self.tally.published += published as u64;
         self.turn.count_work(published);
         published
@@ -276,6 +281,9 @@ impl<'a> Records<'a> {
             })
             .await;
             outcome = outcome.and(self.tally.count(number, result));
+        }
+        if let Some(seqs) = self.unwritten.take() {
+            self.api.node.internals().spooled(Instance::Events, seqs).await;
         }
         let published = self.tally.published;
         outcome.map_err(|err| {

@@ -56,7 +56,7 @@ list_routes! {
     ///   peers?: {node outcome: text}[], unreached?: text (c)[], payload: object|any, warning?: text}
     POST "/v1/messages/{instance}/{tag}" publish_typed = publish, is for_programs for_users, needs OfPath, with TYPED TRACE RELATIONS ASSURANCE,
         errors BadInstance UnknownInstance UnknownType BadTopic ReservedTopic NoRoom TooFewPeers NoResponders
-            UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
+            UnknownOutcome SpoolFull TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 
     /// Validate a typed message without publishing it
     /// 200 {valid: boolean, payload: object|any} - the message is valid; only an event type can have a payload that is no

@@ -316,6 +316,19 @@ impl Backlog {
         matching.map(|message| message.seq())
     }
 
+    /// A seq before which no message has this timestamp or a later one.
+    pub(crate) fn first_since(&self, time: Timestamp) -> u64 {
+        if self.latest_evicted >= time {
+            return 1;
+        }
+        let index = self.closed.partition_point(|closed| closed.latest < time);
+        match self.closed.get(index) {
+            Some(closed) => closed.first_seq.max(self.oldest()),
+            None if self.latest >= time => self.head + 1 - self.open.len() as u64,
+            None => self.head + 1,
+        }
+    }
+
     pub(crate) fn latest(&self) -> Timestamp {
         self.latest
     }

@@ -16,6 +16,7 @@ mod queue_seat;
 mod reload;
 mod report;
 mod sources;
+mod spooling;
 mod state;
 mod stop;
 mod storage;
@@ -44,6 +45,7 @@ pub use self::publish_once::{Attempt, NotPublished};
 pub use self::queue_seat::QueueSeat;
 pub use self::report::{Queues, SubscriptionInfo};
 pub(crate) use self::sources::LastSeq;
+pub use self::spooling::NeededFrom;
 pub use self::storage::{NotStored, StorageProblem};
 pub use self::subscribe::SubscribeError;
 pub use self::tap::{MAX_TAPPED_PATTERNS, Tap, TapOverflow};
@@ -53,6 +55,7 @@ use crate::counters::Counters;
 use crate::interest::SharedInterest;
 use crate::memory_pool::{MemoryPool, Pace};
 use crate::settings::InstanceSettings;
+use crate::spool::Spools;
 
 /// The interval at which empty rings give their memory back. Doing that after each read would slow a message for a crowd by a tenth.
 const FREE_RINGS_SECONDS: u64 = 60;
@@ -95,6 +98,7 @@ struct Inner {
     source: Arc<Source>,
     exchanges: [Arc<Exchange>; Instance::COUNT],
     interest: Arc<SharedInterest>,
+    spools: Arc<Spools>,
     /// Whether each slot is in use.
     slots: Mutex<Vec<bool>>,
     has_waiting: Notify,
@@ -128,15 +132,18 @@ impl Broker {
     ) -> Self {
         let source = Arc::new(source);
         let (interest, memory) = (Arc::<SharedInterest>::default(), Arc::<ClientMemory>::default());
+        let spools = Arc::new(Spools::new(source.clone()));
         let exchanges = Instance::ALL.map(|instance| {
             let sealer = Sealer::new(cluster, keyring, source.clone(), instance);
             let settings = settings[instance.index()];
+            spools.change(|table| table.set_settings(instance, &settings));
             Arc::new(Exchange::new(
                 instance,
                 settings,
                 sealer,
                 interest.clone(),
                 memory.clone(),
+                spools.clone(),
                 clock,
             ))
         });
@@ -145,6 +152,7 @@ impl Broker {
                 source,
                 exchanges,
                 interest,
+                spools,
                 slots: Mutex::default(),
                 has_waiting: Notify::new(),
                 now_ms: AtomicU64::new(0),
@@ -250,6 +258,7 @@ impl Broker {
     /// dropped, and notices their stalled members in this program. Call it about once a second.
     pub fn tick(&self, now: Duration) {
         self.inner.now_ms.store(now.as_millis() as u64, Ordering::Relaxed);
+        self.spools().change(|table| table.tick(now));
         for exchange in &self.inner.exchanges {
             let mut pushed = Pushed::default();
             let raised = {

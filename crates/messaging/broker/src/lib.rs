@@ -17,6 +17,7 @@ mod pattern_group;
 mod queue_group;
 mod queue_member;
 mod ring;
+mod spool;
 mod subscription;
 mod tap_buffer;
 mod timeline;
@@ -41,9 +42,9 @@ mod signal;
 
 pub use self::backlog::BatchTail;
 pub use self::broker::{
-    Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, MAX_TAPPED_PATTERNS, NotPublished,
-    NotStored, PublishError, PublishedUntil, QueueSeat, Queues, StorageProblem, SubscribeError, SubscriptionInfo, Tap,
-    TapOverflow, TopicWatch, UserShare, Waiting, Wakeups,
+    Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, MAX_TAPPED_PATTERNS, NeededFrom,
+    NotPublished, NotStored, PublishError, PublishedUntil, QueueSeat, Queues, StorageProblem, SubscribeError,
+    SubscriptionInfo, Tap, TapOverflow, TopicWatch, UserShare, Waiting, Wakeups,
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, MAX_HOLD_END, Missed, Moment, unknown_end};
 #[doc(hidden)]
@@ -63,6 +64,10 @@ pub use self::queue_member::QueueMember;
 pub use self::routes::TopicCount;
 pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule, Share};
 pub use self::settings::{InstanceSettings, Overflow, Storage};
+pub use self::spool::{
+    Consumer, ConsumerKind, FoundFile, Progressing, Publisher, Spool, SpoolContent, SpoolFigures, SpoolFile,
+    SpoolFiles, SpoolPart, SpoolRecords, SpoolWrite, SpoolWrites, Spools,
+};
 pub use self::subscription::{Answering, Position, Progress, Subscription};
 pub use self::tap_buffer::Tapped;
 pub use self::timeline::{Located, Timeline};

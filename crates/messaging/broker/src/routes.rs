@@ -23,8 +23,10 @@ pub(crate) struct Routes {
     taps: Matcher<(usize, u64)>,
     /// Ids of the [watches of topics](crate::TopicWatch).
     watches: Matcher<u64>,
-    /// The sets of watches in the known routes. Topics share them: there may be a thousand watches that match all topics.
-    watch_sets: HashSet<Arc<[u64]>, RandomState>,
+    /// Ids of the [spools](crate::Spools).
+    spools: Matcher<u64>,
+    /// The sets of watches and of spools in the known routes. Topics share them: there may be a thousand that match all topics.
+    id_sets: HashSet<Arc<[u64]>, RandomState>,
     /// Index of each topic in `topics`.
     by_name: HashMap<Box<[u8]>, usize, RandomState>,
     topics: Vec<Topic>,
@@ -59,6 +61,8 @@ pub(crate) struct Route {
     pub(crate) taps: Vec<usize>,
     /// The watches to notify, if there are any.
     pub(crate) watches: Option<Arc<[u64]>>,
+    /// The spools that take each message, if there are any.
+    pub(crate) spools: Option<Arc<[u64]>>,
 }
 
 /// Number of messages on one topic.
@@ -125,6 +129,19 @@ impl Routes {
         self.invalidate();
     }
 
+    /// Adds a spool for the topics that match these patterns.
+    pub(crate) fn add_spool(&mut self, patterns: &[Pattern], id: u64) {
+        patterns.iter().for_each(|pattern| self.spools.insert(pattern, id));
+        self.invalidate();
+    }
+
+    pub(crate) fn remove_spool(&mut self, patterns: &[Pattern], id: u64) {
+        for pattern in patterns {
+            self.spools.retain(pattern, |known| *known != id);
+        }
+        self.invalidate();
+    }
+
     /// Whether a subscription, or a queue group of any node, matches a topic by a pattern that `is_meant` accepts.
     pub(crate) fn has_pattern_for(&self, topic: &str, is_meant: &dyn Fn(&Pattern) -> bool) -> bool {
         let mut is_found = false;
@@ -157,7 +174,7 @@ impl Routes {
     fn add_topic(&mut self, topic: &[u8]) -> usize {
         if self.topics.len() >= MAX_TOPICS {
             (self.by_name, self.topics, self.cached) = Default::default();
-            self.watch_sets.clear();
+            self.id_sets.clear();
         }
         self.by_name.insert(topic.into(), self.topics.len());
         self.topics.push(Topic::default());
@@ -174,7 +191,8 @@ impl Routes {
         entry.route.get_or_insert_with(|| {
             self.cached.push(index);
             Route {
-                watches: watches_of(topic, &self.watches, &mut self.watch_sets),
+                watches: ids_of(topic, &self.watches, &mut self.id_sets),
+                spools: ids_of(topic, &self.spools, &mut self.id_sets),
                 ..Route::of(topic, &self.groups, &self.queue_groups, &self.taps)
             }
         })
@@ -182,7 +200,7 @@ impl Routes {
 
     /// Drops the known routes, because a group or a watch was added or removed. The counts stay.
     fn invalidate(&mut self) {
-        self.watch_sets.clear();
+        self.id_sets.clear();
         for index in self.cached.drain(..) {
             if let Some(topic) = self.topics.get_mut(index) {
                 topic.route = None;
@@ -216,6 +234,7 @@ static NO_RECEIVERS: Route = Route {
     queue_groups: Vec::new(),
     taps: Vec::new(),
     watches: None,
+    spools: None,
 };
 
 impl Route {
@@ -244,15 +263,15 @@ impl Route {
     }
 }
 
-/// Returns the watches that match a topic, from `sets` if another topic has the same.
-fn watches_of(topic: &[u8], watches: &Matcher<u64>, sets: &mut HashSet<Arc<[u64]>, RandomState>) -> Option<Arc<[u64]>> {
+/// Returns the watches or spools that match a topic, from `sets` if another topic has the same.
+fn ids_of(topic: &[u8], matcher: &Matcher<u64>, sets: &mut HashSet<Arc<[u64]>, RandomState>) -> Option<Arc<[u64]>> {
     let topic = std::str::from_utf8(topic).unwrap_or_default();
     let mut ids = Vec::new();
-    watches.for_each_match(topic, |id| ids.push(*id));
+    matcher.for_each_match(topic, |id| ids.push(*id));
     if ids.is_empty() {
         return None;
     }
-    // A watch with several matching patterns is notified once.
+    // One with several matching patterns counts once.
     ids.sort_unstable();
     ids.dedup();
     if let Some(known) = sets.get(ids.as_slice()) {

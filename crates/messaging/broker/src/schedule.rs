@@ -38,7 +38,7 @@ pub struct LaterMessage {
     pub due: Timestamp,
     /// The time until then, if the publisher gave a delay instead of a fixed time.
     pub delay: Option<Duration>,
-    /// Whether it is stored on disk and survives a restart of the node.
+    /// Whether it is stored on disk and survives a restart of the node. False only while the disk is broken.
     pub is_on_disk: bool,
 }
 
@@ -124,7 +124,7 @@ impl Schedule {
     }
 
     /// If the clock was set since the last call, corrects when messages with a delay are due by it. Returns whether that
-    /// has changed messages on disk. Call it at each [pause](Self::pause).
+    /// has changed any. Call it at each [pause](Self::pause).
     pub fn follow_clock(&mut self, clock: Timestamp, uptime: Duration) -> bool {
         let started_at = clock.before(uptime);
         let known = *self.started_at.get_or_insert(started_at);
@@ -137,9 +137,23 @@ impl Schedule {
         let mut has_changed = false;
         for message in messages.filter(|message| message.delay.is_some()) {
             message.due = Timestamp::from_millis(message.due.as_millis().saturating_add(step));
-            has_changed |= message.is_on_disk;
+            has_changed = true;
         }
         has_changed
+    }
+
+    /// Records that a message could not be written.
+    pub fn set_in_memory(&mut self, id: LaterId) {
+        if let Some(entry) = self.messages.get_mut(&id) {
+            entry.message.is_on_disk = false;
+        }
+    }
+
+    /// Records that all messages are written.
+    pub fn set_all_on_disk(&mut self) {
+        self.messages
+            .values_mut()
+            .for_each(|entry| entry.message.is_on_disk = true);
     }
 
     /// The waiting message with this idempotency key on a topic.

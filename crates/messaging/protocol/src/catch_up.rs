@@ -64,7 +64,7 @@ pub struct History {
     pub spoilt: Vec<Epoch>,
     /// Whether it may have messages of earlier epochs on disk.
     pub is_stored: bool,
-    /// Whether these are only the messages that a clean stop has kept of an instance in memory.
+    /// Whether these are only the messages that a clean stop has kept of an instance in memory. Only 0.9.0 says so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_kept: bool,
     /// Whether it has the instance on disk, lacks no files, and has none of the last of the `earlier` epochs.
@@ -97,8 +97,8 @@ impl History {
             continued,
             steady: broker.steady_epochs(),
             spoilt: broker.spoilt_epochs(),
-            is_stored: broker.store(instance).or_else(|| broker.kept(instance)).is_some(),
-            is_kept: broker.store(instance).is_none() && broker.kept(instance).is_some(),
+            is_stored: broker.store(instance).is_some(),
+            is_kept: false,
             is_last_empty,
             timeline: broker.timeline(instance, now),
             unchosen: unchosen.collect(),

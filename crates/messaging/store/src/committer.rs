@@ -238,7 +238,7 @@ impl Committer {
             let stop_by = stop_by.get();
             match self.advance(stop_by.is_some()) {
                 Next::Store => {}
-                Next::Await(within) => wait(watch, within),
+                Next::Await(within) => park_until(watch.changed(), within),
                 Next::Pause(_) if stop_by.is_some_and(|time| *time <= Instant::now()) => return self.give_up(),
                 Next::Pause(time) => thread::park_timeout(time),
                 Next::End => return,
@@ -249,7 +249,7 @@ impl Committer {
 
 /// Stores the first of the messages that begin with the seq `first`: up to [`GROUP_BYTES`], signed with one key. Returns
 /// the last seq.
-pub(crate) fn store_group(
+fn store_group(
     writer: &mut FeedWriter,
     stream: &mut StreamHeader,
     first: u64,
@@ -287,8 +287,8 @@ pub(crate) fn store_group(
     Ok(Some(last))
 }
 
-/// Waits until something was published, the thread is woken, or the time is over.
-fn wait(watch: &FeedWatch, within: Duration) {
+/// Blocks until a future is ready or woken, the thread is unparked, or the time is over.
+pub fn park_until(ready: impl Future<Output = ()>, within: Duration) {
     struct Unpark(Thread);
 
     impl Wake for Unpark {
@@ -298,8 +298,8 @@ fn wait(watch: &FeedWatch, within: Duration) {
     }
 
     let waker = Arc::new(Unpark(thread::current())).into();
-    let mut changed = pin!(watch.changed());
-    if changed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+    let mut ready = pin!(ready);
+    if ready.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
         thread::park_timeout(within);
     }
 }

@@ -74,6 +74,16 @@ pub struct DiskSpace {
     pub free: u64,
 }
 
+impl DiskSpace {
+    /// The free space that streams leave to others, and spools half of it: an eighth of the disk, up to 256 MiB.
+    pub fn reserve(self) -> u64 {
+        Self::MAX_RESERVE.min(self.capacity / 8)
+    }
+
+    /// The largest [reserve](Self::reserve) in bytes.
+    pub const MAX_RESERVE: u64 = 256 * 1024 * 1024;
+}
+
 /// An open file.
 pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Reads from a position on, and returns the number of bytes read: fewer than asked for at the end of the file. A

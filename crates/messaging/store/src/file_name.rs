@@ -26,7 +26,12 @@ const SUFFIX: &str = ".feed";
 const DIGITS: usize = 20;
 
 pub(crate) fn format(epoch: Epoch, first: u64) -> String {
-    format!("{:0DIGITS$}-{first:0DIGITS$}{SUFFIX}", epoch.0)
+    format_with(epoch, first, SUFFIX)
+}
+
+/// The same form of name with another suffix.
+pub(crate) fn format_with(epoch: Epoch, first: u64, suffix: &str) -> String {
+    format!("{:0DIGITS$}-{first:0DIGITS$}{suffix}", epoch.0)
 }
 
 pub(crate) fn format_note(before: Epoch, note: Note) -> String {
@@ -44,7 +49,12 @@ pub(crate) fn parse_note(name: &str) -> Option<(Epoch, Note)> {
 
 /// Returns epoch and first seq; `None` for any other name.
 pub(crate) fn parse(name: &str) -> Option<(Epoch, u64)> {
-    let (epoch, first) = name.strip_suffix(SUFFIX)?.split_once('-')?;
+    parse_with(name, SUFFIX)
+}
+
+/// Returns epoch and first seq of a name with this suffix.
+pub(crate) fn parse_with(name: &str, suffix: &str) -> Option<(Epoch, u64)> {
+    let (epoch, first) = name.strip_suffix(suffix)?.split_once('-')?;
     Some((Epoch(number(epoch)?), number(first).filter(|first| *first > 0)?))
 }
 

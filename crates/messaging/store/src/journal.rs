@@ -8,7 +8,7 @@
 //! in the log.
 
 pub(crate) mod files;
-mod format;
+pub(crate) mod format;
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -41,6 +41,7 @@ mod receipt;
 mod record_list;
 mod retention;
 mod segment_reader;
+pub mod spool;
 mod state_file;
 pub mod states;
 mod stream_copy;
@@ -60,7 +61,7 @@ pub mod recorded_disk;
 mod tests;
 
 pub use self::archive::{ArchiveItem, ArchiveReader, ArchiveWriter};
-pub use self::committer::{CommitThread, Committer, Next};
+pub use self::committer::{CommitThread, Committer, Next, park_until};
 pub use self::copy::FeedCopy;
 pub use self::disk::{Disk, DiskFile, DiskSpace};
 pub use self::disk_health::{DiskHealth, DiskTrouble};

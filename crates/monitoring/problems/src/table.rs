@@ -246,17 +246,23 @@ table! {
     /// Jobs wait, and their work group has no worker.
     WorkersAbsent = "workers_absent": Row::new(Condition, Mesh, Error, "pending").after_seconds(60)
         .explained_by(LOSSES)
-        .doctor(Check::Groups, Level::Warning, "the messages are deleted in the end without having been worked on")
+        .doctor(Check::Groups, Level::Warning, "the messages pile up, until their publishers are refused or retention deletes them")
         .prometheus(&["GroupIdle"])
         .remedy("bellwethergroupidle", "start a worker; if the work is no longer needed, delete the group");
+    /// A node keeps half as many messages for a stream or work group as it may.
+    SpoolFilling = "spool_filling": Row::new(Condition, OwnNode, Error, "consumer")
+        .doctor(Check::Groups, Level::BySeverity,
+            "at the limit, publishers on `events` are refused, and on other instances new messages are lost")
+        .remedy("the-alert-spool_filling",
+            "start the workers or the stream's home, or repair the webhook's receiver; delete what nobody needs");
     /// Retention has deleted messages before their work group was done with them.
     JobsDeleted = "jobs_deleted": Row::new(Event, Mesh, Error, "deleted")
         .doctor(Check::Groups, Level::Warning,
-            "retention has deleted them, or they waited in the memory of a node that crashed")
+            "retention has deleted them, their spool was full, or its file is damaged")
         .prometheus(&["GroupLosesMessages"])
         .remedy("bellwethergrouplosesmessages",
             "publish them again; to prevent it, start more workers, or keep more messages");
-    /// A node has lost jobs that waited in its memory, or has left with them.
+    /// A node has lost messages that were still needed, or has left with them.
     WorkLost = "work_lost": Row::new(Event, Mesh, Critical, "groups")
         .doctor(Check::Groups, Level::Warning, "these jobs are never worked on")
         .remedy("the-alert-work_lost",

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::event_types::Ahead;
-use bellwether::publishing::{Attempt, PublishedOnce, Wakeups};
-use bellwether::status::NotStored;
+use bellwether::publishing::{PublishedOnce, Publisher, Wakeups};
+use bellwether::status::{NotStored, StorageProblem};
 use bellwether::streams::UNCHECKED;
 use bellwether::{Draft, Instance, MessageId, PublishError};
 use bellwether_access::LimitExceeded;
@@ -193,16 +193,23 @@ impl Client {
             return Ok(Outcome::Retry(pause));
         }
         let repetition = newest_seen.map_or_else(|| self.repetition(None), Repetition::After);
-        let refusal = match (self.publish_draft(instance, message, None, repetition), message.reply) {
+        let refusal = match (
+            self.publish_draft(instance, message, None, repetition, message.reply.is_some()),
+            message.reply,
+        ) {
             (Ok(PublishedOnce { id, is_duplicate }), Some(reply)) => {
                 self.answer_publisher(view, reply, id, is_duplicate);
                 return Ok(self.acknowledge());
             }
             (Ok(published), None) => return Ok(self.acknowledge_published(published.id)),
             // The reason is in the answer of the stream: after an error, many libraries end the connection.
-            (Err(err @ (PublishError::Excluded { .. } | PublishError::Storage(_))), Some(_)) => {
-                ApiError::unavailable(err.to_string())
+            (Err(err), _) if self.must_wait(instance, &err) => {
+                return Ok(Outcome::Retry(self.wait_for_spools(instance)));
             }
+            (
+                Err(err @ (PublishError::Excluded { .. } | PublishError::Storage(_) | PublishError::SpoolFull { .. })),
+                Some(_),
+            ) => ApiError::unavailable(err.to_string()),
             (Err(PublishError::Overtaken), _) => ApiError::wrong_last("another message was published just now"),
             (Err(err), _) => return self.on_not_published(message, &err),
         };
@@ -233,15 +240,30 @@ impl Client {
             let pushed = marked.headers.push(UNCHECKED, "true");
             pushed.map_err(|err| Fault::not_published(message.subject, &err.to_string()))?;
         }
-        match self.publish_draft(instance, message, marked.as_ref(), self.repetition(target)) {
+        match self.publish_draft(instance, message, marked.as_ref(), self.repetition(target), false) {
             Ok(PublishedOnce { id, .. }) => {
                 if let Some(target) = target {
                     self.note_uncaptured(target, &id);
                 }
                 Ok(self.acknowledge_published(id))
             }
+            Err(err) if self.must_wait(instance, &err) => Ok(Outcome::Retry(self.wait_for_spools(instance))),
             Err(err) => self.on_not_published(message, &err),
         }
+    }
+
+    /// Whether the prepared message was refused only until the disk or the stream of its topic has caught up.
+    fn must_wait(&self, instance: Instance, err: &PublishError) -> bool {
+        is_behind(err) && self.server.node.storage_problem(instance).is_none()
+    }
+
+    /// The client is not read meanwhile.
+    fn wait_for_spools(&self, instance: Instance) -> Hold {
+        let node = self.server.node.clone();
+        let topic = self.drafts.topic().clone();
+        Hold::Until(Box::pin(
+            async move { node.internals().spool_room(instance, &topic).await },
+        ))
     }
 
     /// The node takes a message for a duplicate for two minutes. That is left to streams if they may have a shorter window.
@@ -253,21 +275,26 @@ impl Client {
         }
     }
 
-    /// Publishes the prepared draft with the payload of a message, or `instead` of it.
+    /// Publishes the prepared draft with the payload of a message, or `instead` of it. `is_answered`: a view answers its publisher.
     fn publish_draft(
         &mut self,
         instance: Instance,
         message: &Publish<'_>,
         instead: Option<&Draft>,
         repetition: Repetition,
+        is_answered: bool,
     ) -> Result<PublishedOnce, PublishError> {
         let node = &self.server.node;
         let draft = instead.unwrap_or_else(|| self.drafts.complete(message.payload));
+        let publisher = match is_answered || self.options.verbose {
+            true => Publisher::Answered,
+            false => Publisher::Unanswered,
+        };
         let change = node.internals().change_by(instance, draft);
         let published = match repetition {
             Repetition::After(seen) => node.internals().publish_after(instance, draft, seen),
-            Repetition::LeftToStreams => node.internals().publish_always(instance, draft),
-            Repetition::Dropped => node.publish_once(instance, draft, Attempt::default()),
+            Repetition::LeftToStreams => node.internals().publish_always(publisher, instance, draft),
+            Repetition::Dropped => node.internals().publish_as(publisher, instance, draft),
         }?;
         if !published.is_duplicate {
             if let Some((change, session)) = change.zip(self.session.as_ref()) {
@@ -315,6 +342,7 @@ impl Client {
         let (mut used, mut last, mut wakeups) = (0, None, Wakeups::default());
         loop {
             let (subject, draft) = self.drafts.repeat();
+            let used_before = used;
             let (until, mut count) = (used + TOGETHER_BYTES, 0_usize);
             let mut payloads = iter::from_fn(|| {
                 let has_enough = used >= until || self.turn.is_over() || self.capacity.is_due();
@@ -333,11 +361,18 @@ impl Client {
             if payloads.peek().is_none() {
                 break;
             }
-            let (seqs, outcome) = self
-                .server
-                .node
-                .internals()
-                .publish_many(instance, draft, payloads, &mut wakeups);
+            let (seqs, outcome) = self.server.node.internals().publish_many(
+                Publisher::Unanswered,
+                instance,
+                draft,
+                payloads,
+                &mut wakeups,
+            );
+            if seqs.is_empty() && outcome.as_ref().is_err_and(is_behind) {
+                // The next message is read again, and waits by itself.
+                used = used_before;
+                break;
+            }
             for seq in seqs {
                 if !self.options.echo {
                     self.own_messages.record(instance, seq);
@@ -405,9 +440,10 @@ impl Client {
         }
     }
 
-    /// Acknowledges a published message. In an instance on disk, that waits until the message is stored.
+    /// Acknowledges a published message. If it goes to disk, that waits until it is there.
     fn acknowledge_published(&mut self, id: MessageId) -> Outcome {
-        if !self.server.node.is_on_disk(id.instance) {
+        let node = &self.server.node;
+        if !node.is_on_disk(id.instance) && !node.internals().is_unwritten(&id) {
             return self.acknowledge();
         }
         if self.options.verbose {
@@ -429,6 +465,7 @@ impl Client {
         let node = self.server.node.clone();
         Box::pin(async move {
             for message in messages {
+                node.internals().spooled(message.instance, 0..=message.seq).await;
                 node.stored(&message).await?;
             }
             Ok(())
@@ -450,6 +487,10 @@ impl Client {
     }
 }
 
+fn is_behind(err: &PublishError) -> bool {
+    matches!(err, PublishError::Storage(StorageProblem::Behind))
+}
+
 /// The error for a client whose message on this subject was not published.
 fn fault_of(subject: &[u8], err: &PublishError) -> Option<Fault> {
     match err {
@@ -459,6 +500,7 @@ fn fault_of(subject: &[u8], err: &PublishError) -> Option<Fault> {
         PublishError::Mismatch { words, .. } | PublishError::UnknownVersion { words } => {
             Some(Fault::not_published(subject, words))
         }
+        PublishError::SpoolFull { .. } => Some(Fault::not_published(subject, &err.to_string())),
         PublishError::Storage(_) => Some(Fault::NotStored),
         _ => Some(Fault::Stopping),
     }

@@ -8,12 +8,13 @@ mod register;
 mod rough;
 
 use bellwether_config::endpoint::endpoint_of;
-use bellwether_message::{Epoch, Instance, NodeId, ZoneName};
+use bellwether_message::{Epoch, NodeId, ZoneName};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::following::follow_inventories;
 pub(crate) use self::register::Inventories;
 use crate::durable::kept::KeptKind;
+use crate::durable::uncaptured::Counted;
 use crate::node::Node;
 
 /// Number of items that a node shares. Further items are left out.
@@ -26,7 +27,7 @@ pub(crate) struct Inventory {
     pub(crate) epoch: Epoch,
     zone: Option<ZoneName>,
     is_ephemeral: bool,
-    /// Whether it was taken at a clean stop. Then its numbers are exact, and all its work is on disk.
+    /// Whether it was taken at a clean stop. Then its numbers are exact.
     pub(crate) is_final: bool,
     pub(crate) items: Vec<Item>,
 }
@@ -92,23 +93,22 @@ impl Item {
 }
 
 impl Node {
-    /// The work that only this node has. The jobs of a stream go with the stream, but its dead letters do not. `uncaptured`
-    /// has the numbers of the messages that streams may lack.
-    pub(crate) fn own_work(&self, uncaptured: impl IntoIterator<Item = (Instance, u64)>) -> Vec<Item> {
-        let mut items = self.count_work(uncaptured);
+    /// The work that only this node has. The jobs of a stream go with the stream, but its dead letters do not.
+    pub(crate) fn own_work(&self, counted: Counted) -> Vec<Item> {
+        let mut items = self.count_work(counted);
         items.retain(|item| item.count > 0);
         items
     }
 
     /// Like [`own_work`](Self::own_work), with the work groups whose jobs have all ended.
-    fn count_work(&self, uncaptured: impl IntoIterator<Item = (Instance, u64)>) -> Vec<Item> {
+    fn count_work(&self, counted: Counted) -> Vec<Item> {
         let mut items = Vec::new();
         for work in self.groups_state().own_work() {
             let holders = self.mesh().and_then(|mesh| mesh.copy_holders(work.instance));
             let has_copies = holders.is_some_and(|holders| !holders.is_empty());
             let letters = work.dead_letters + if has_copies { 0 } else { work.stored_letters };
             items.push(Item {
-                in_memory: if self.is_on_disk(work.instance) { 0 } else { work.jobs },
+                in_memory: work.jobs_in_memory,
                 has_copies,
                 ended: work.ended,
                 ..Item::new(KeptKind::Jobs, &work.group, work.jobs)
@@ -125,8 +125,10 @@ impl Node {
             in_memory,
             ..Item::new(KeptKind::Delayed, "", delayed)
         });
-        let uncaptured = uncaptured.into_iter();
-        items.extend(uncaptured.map(|(instance, count)| Item::new(KeptKind::Messages, instance, count)));
+        items.extend(self.uncaptured(counted).into_iter().map(|(instance, uncaptured)| Item {
+            in_memory: uncaptured.in_memory,
+            ..Item::new(KeptKind::Messages, instance, uncaptured.messages)
+        }));
         items.retain(|item| item.count > 0 || item.ended > 0);
         items
     }

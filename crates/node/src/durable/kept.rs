@@ -7,6 +7,7 @@ use bellwether_streams::{KeptStream, StrandedStream};
 use serde::Serialize;
 
 use crate::durable::inventory::Item;
+use crate::durable::uncaptured::Counted;
 use crate::durable::work::GroupName;
 use crate::node::Node;
 
@@ -160,7 +161,10 @@ impl Node {
     /// What would become of all that this node keeps, if it [retired](Self::retire) now. It may go unless something
     /// [blocks](Fate::Blocks).
     pub fn check_retiring(&self) -> Vec<Kept> {
-        let work = self.own_work([]).into_iter().filter_map(|item| self.fate_of(&item));
+        let work = self
+            .own_work(Counted::Waiting)
+            .into_iter()
+            .filter_map(|item| self.fate_of(&item));
         self.kept_data().chain(work).collect()
     }
 
@@ -223,6 +227,12 @@ impl Node {
                 };
                 let words = format!("dead letters of the work group {name} are kept here ({count}): {remedy}");
                 (Fate::Blocks, words)
+            }
+            KeptKind::Messages => {
+                let words = format!(
+                    "messages on `{name}` wait here for their streams ({count}): their homes have to fetch them"
+                );
+                (Fate::Waits, words)
             }
             KeptKind::Delayed => {
                 let last = self.later().last()?.due;

@@ -1,279 +1,296 @@
-//! Messages of instances in memory that a stream has yet to capture when their node stops.
+//! The spools of streams: the messages of this node that a stream has yet to capture.
 //!
-//! The node asks the home of each stream whether it has the last message on its topics. Unless all say so, it
-//! [keeps](kept) the backlog of the instance. After the start, the homes resume there as in an instance on disk. The files
-//! are deleted once all homes have read them, or the age limit of the backlog has passed since the start.
+//! A home fetches them by itself. This node asks it how far it has come, and drops what it has.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io;
+mod saved;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::matcher::Matcher;
-use bellwether_broker::{BatchTail, FeedStore, Stored};
-use bellwether_mesh::{MemberState, on_disk};
-use bellwether_message::{Envelope, Epoch, Instance, MessageId, Topic};
-use bellwether_store::{FeedLog, Retention, kept};
+use bellwether_broker::{Consumer, NeededFrom, Progressing, Spool};
+use bellwether_lock::Mutex;
+use bellwether_message::{Instance, MessageId, Pattern, Place};
+use bellwether_streams::{Definition, NodeStreams, StreamId, StreamName};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::durable::streams::{APPENDED_AS, StreamInfo};
-use crate::messaging::storage::salt;
+use crate::messaging::Messaging;
 use crate::node::Node;
 
-/// Longest wait for the homes after the start. One that has the message answers at once.
-const ASK_WITHIN: Duration = Duration::from_secs(2);
-/// Interval at which the homes are asked after the start.
+/// Interval at which a home is asked while few messages wait, or it does not have the next ones.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// The files of an instance take up to this many times the size of its backlog. Each restart can add a backlog; beyond the
-/// limit, the oldest is deleted.
-const BACKLOGS: u64 = 4;
-/// A home may have been away for this number of counts, about a second each, before that is noticed.
-const NOTICED_WITHIN: usize = 10;
+/// Longest wait for an answer. A home that lacks the message says so after three seconds.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// While many messages wait, a question covers between these numbers of bytes. It doubles while answers come quickly, so that
+/// publishers go on in small steps on any line.
+const MIN_STEP_BYTES: u64 = 16 * 1024;
+const MAX_STEP_BYTES: u64 = 16 * 1024 * 1024;
+const QUICK_ANSWER: Duration = Duration::from_millis(200);
+/// Floods no longer wait for a home that has taken nothing for this long, until the spool is at its limit.
+const HALTS_AFTER: Duration = Duration::from_secs(10);
+/// After this time without progress, a spool at its limit refuses publishers.
+const STOPS_AFTER: Duration = Duration::from_secs(60);
+/// Shortest pause between two looks for spools that have got messages.
+const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// How far the clocks of two nodes usually differ, at most.
+const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 
-/// The backlog of an instance, of which streams may lack messages.
-#[derive(Debug)]
-pub(crate) struct Uncaptured {
-    pub(crate) instance: Instance,
-    backlog: Vec<BatchTail>,
-    /// Number of the messages on the topics of these streams.
-    pub(crate) messages: u64,
-}
-
-/// The messages that the streams of an instance capture, among some messages of this node.
-struct Captures {
-    topics: Matcher<usize>,
-    /// Each stream with its last message, and the number of its messages.
-    streams: Vec<(StreamInfo, Option<Envelope>, u64)>,
-}
-
-impl Captures {
-    fn of(mut streams: Vec<StreamInfo>, instance: Instance) -> Self {
-        streams.retain(|stream| stream.settings.instance == instance && stream.settings.process.is_none());
-        let mut topics = Matcher::default();
-        for (index, stream) in streams.iter().enumerate() {
-            let patterns = stream.settings.patterns.iter();
-            patterns.for_each(|pattern| topics.insert(pattern, index));
-        }
-        let streams = streams.into_iter().map(|stream| (stream, None, 0)).collect();
-        Self { topics, streams }
-    }
-
-    fn add(&mut self, message: &Envelope) {
-        let topic = message.topic();
-        self.topics.for_each_match(topic, |index| {
-            let Some((stream, last, count)) = self.streams.get_mut(*index) else {
-                return;
-            };
-            // The stream has appended it, and published it here.
-            let is_its_own = message.has_headers() && message.head().headers().get(APPENDED_AS).is_some();
-            let receives = !Topic::is_of_mesh(topic) || stream.settings.patterns.iter().any(|one| one.receives(topic));
-            let is_counted = last.as_ref().is_some_and(|last| last.id() == message.id());
-            if receives && !is_its_own && !is_counted {
-                (*last, *count) = (Some(message.clone()), *count + 1);
-            }
-        });
-    }
-
-    /// The last message of each stream that has any, and the number of its messages.
-    fn into_last(self) -> Vec<(StreamInfo, MessageId, u64)> {
-        let streams = self.streams.into_iter();
-        streams
-            .filter_map(|(stream, last, count)| Some((stream, last?.id(), count)))
-            .collect()
-    }
-}
-
-/// Counts the messages in memory that this node publishes for streams while it does not reach their homes.
+/// The spools of all streams that this node knows.
 #[derive(Debug, Default)]
-pub(crate) struct UncapturedCount {
-    /// The heads of this node's feeds at the last counts, the oldest first.
-    heads: VecDeque<[u64; Instance::ALL.len()]>,
-    /// For each instance with such a stream: the next seq to look at, and the number so far.
-    counts: BTreeMap<Instance, (u64, u64)>,
+pub(crate) struct StreamSpools(Mutex<BTreeMap<StreamId, StreamSpool>>);
+
+#[derive(Debug, Clone)]
+struct StreamSpool {
+    name: StreamName,
+    patterns: Vec<Pattern>,
+    spool: Spool,
 }
 
-impl UncapturedCount {
-    /// Returns the numbers by instance. Call it at intervals.
-    pub(crate) fn update(&mut self, node: &Node) -> Vec<(Instance, u64)> {
-        self.heads
-            .push_back(Instance::ALL.map(|instance| node.broker().head(instance)));
-        self.heads.drain(..self.heads.len().saturating_sub(NOTICED_WITHIN));
-        let before = std::mem::take(&mut self.counts);
-        let mesh = node.mesh().filter(|_| !node.streams().is_empty());
-        let absent = mesh.map(|mesh| mesh.absent_members()).unwrap_or_default();
-        let mut away = if absent.is_empty() {
-            Vec::new()
-        } else {
-            node.streams().list()
-        };
-        away.retain(|stream| absent.contains(&stream.home) && !node.is_on_disk(stream.settings.instance));
-        for (instance, head) in Instance::ALL.into_iter().zip(self.heads.front().into_iter().flatten()) {
-            let (mut captures, mut backlog) = (Captures::of(away.clone(), instance), Vec::new());
-            if captures.streams.is_empty() {
-                continue;
-            }
-            let (mut next, count) = before.get(&instance).copied().unwrap_or((head + 1, 0));
-            node.broker().read_batches(instance, next, usize::MAX, &mut backlog);
-            for BatchTail { batch, from } in &backlog {
-                for message in batch.clone().range(*from..batch.len()) {
-                    captures.add(&message);
-                    next = message.seq() + 1;
-                }
-            }
-            let new: u64 = captures.streams.iter().map(|(.., count)| count).sum();
-            self.counts.insert(instance, (next, count + new));
-        }
-        self.counts
-            .iter()
-            .map(|(instance, (_, count))| (*instance, *count))
-            .collect()
+impl StreamSpools {
+    /// Gives the stored streams their spools, with what an earlier release has saved for them. Blocks.
+    pub(crate) fn open(bus: &Messaging, streams: &NodeStreams) -> Self {
+        let this = Self::default();
+        this.follow_definitions(bus, streams);
+        saved::move_to_spools(bus, &this.all());
+        this
     }
-}
 
-/// Asks the homes, and returns the streams that may lack their last message.
-async fn lacking(
-    node: &Node,
-    streams: Vec<(StreamInfo, MessageId, u64)>,
-    until: Instant,
-) -> Vec<(StreamInfo, MessageId, u64)> {
-    let members: BTreeMap<_, _> = node.members().into_iter().map(|one| (one.node, one.state)).collect();
-    let mut asking = JoinSet::new();
-    for (stream, last, count) in streams {
-        // It may have moved, or be deleted.
-        let Some(stream) = node.streams().get(&stream.name) else {
-            continue;
-        };
-        let is_there = stream.home == *node.id() || members.get(&stream.home) == Some(&MemberState::Alive);
-        let node = node.clone();
-        asking.spawn(async move {
-            let streams = node.streams();
-            let has_it = is_there
-                && matches!(
-                    timeout_at(until, streams.captured(&stream.name, &last)).await,
-                    Ok(Ok(true))
-                );
-            (!has_it).then_some((stream, last, count))
+    fn all(&self) -> Vec<StreamSpool> {
+        self.0.lock().values().cloned().collect()
+    }
+
+    fn get(&self, id: StreamId) -> Option<StreamSpool> {
+        self.0.lock().get(&id).cloned()
+    }
+
+    /// Adds, changes and deletes spools, as their streams are defined.
+    fn follow_definitions(&self, bus: &Messaging, streams: &NodeStreams) {
+        let mut known = self.0.lock();
+        let mut changed = Vec::new();
+        streams.directory().for_each(|stream| {
+            let has = known.get(&stream.id).map(|known| (&known.name, &known.patterns[..]));
+            // A stream may have been deleted while this node was away, and left files.
+            let may_have_files = known.is_empty() && stream.settings.is_none();
+            if has != captured_patterns(stream).map(|patterns| (&stream.name, patterns)) || may_have_files {
+                changed.push(stream.clone());
+            }
         });
+        for stream in changed {
+            let consumer = Consumer::stream(stream.name.as_str(), stream.id);
+            let Some((settings, patterns)) = stream.settings.as_ref().zip(captured_patterns(&stream)) else {
+                known.remove(&stream.id);
+                bus.broker.delete_spools(&consumer, None);
+                continue;
+            };
+            let spool = bus.broker.spool_for(settings.instance, consumer, patterns);
+            if !known.contains_key(&stream.id) {
+                let from = match settings.additions.captures_from {
+                    Some(_) => NeededFrom::Oldest,
+                    None => NeededFrom::Time(stream.created_at.before(CLOCKS_DIFFER)),
+                };
+                bus.broker.fill_spool(&spool, from);
+            }
+            let name = stream.name.clone();
+            let patterns = patterns.to_vec();
+            known.insert(stream.id, StreamSpool { name, patterns, spool });
+        }
     }
-    asking.join_all().await.into_iter().flatten().collect()
+}
+
+/// The patterns whose messages a stream captures; `None` if it captures none.
+fn captured_patterns(stream: &Definition) -> Option<&[Pattern]> {
+    let settings = stream.settings.as_ref()?;
+    (!stream.is_branch && settings.process.is_none()).then_some(&settings.patterns)
+}
+
+impl StreamSpool {
+    fn holds_messages(&self) -> bool {
+        self.spool.place_after(0).is_some()
+    }
+
+    /// Whether so many messages wait that a flood may soon have to wait, too.
+    fn holds_many(&self, node: &Node) -> bool {
+        let many = node.broker().settings(self.spool.instance()).backlog_bytes as u64 / 8;
+        self.spool.figures().is_some_and(|figures| figures.bytes >= many)
+    }
+
+    fn is_home_away(&self, node: &Node) -> bool {
+        let stream = node.streams().get(&self.name);
+        stream
+            .zip(node.mesh())
+            .is_some_and(|(stream, mesh)| mesh.is_away(&stream.home))
+    }
+
+    /// Asks the home whether it has the messages up to a place, and then drops them. Returns whether it has.
+    async fn confirm(&self, node: &Node, place: Place) -> bool {
+        let message = MessageId {
+            instance: self.spool.instance(),
+            node: node.id().clone(),
+            epoch: place.epoch,
+            seq: place.seq,
+        };
+        let is_captured =
+            !self.is_home_away(node) && matches!(node.streams().captured(&self.name, &message).await, Ok(true));
+        if is_captured {
+            self.spool
+                .release(|first| first.max(Place::after(place.epoch, place.seq)));
+        }
+        is_captured
+    }
+}
+
+/// Keeps the spools of streams in step with their definitions and their homes, for as long as the node runs.
+pub(crate) async fn follow_streams(node: Node) {
+    let mut changes = node.streams_state().directory().changes();
+    let follow_definitions = || {
+        node.stream_spools()
+            .follow_definitions(node.messaging(), node.streams_state())
+    };
+    let defining = async {
+        loop {
+            follow_definitions();
+            // The directory has the sender.
+            let _ = changes.changed().await;
+        }
+    };
+    tokio::join!(defining, follow_homes(&node));
+}
+
+/// Runs a task for each spool that holds messages.
+async fn follow_homes(node: &Node) {
+    let grown = Arc::new(watch::Sender::new(()));
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeSet::new();
+    loop {
+        let candidates: Vec<StreamId> = tokio::select! {
+            biased;
+            Some(ended) = tasks.join_next() => {
+                let id = ended.unwrap_or_else(|err| std::panic::resume_unwind(err.into_panic()));
+                running.remove(&id);
+                vec![id]
+            }
+            () = node.broker().spools().grown() => {
+                sleep(LOOK_PAUSE).await;
+                grown.send_replace(());
+                node.stream_spools().0.lock().keys().copied().collect()
+            }
+        };
+        for id in candidates {
+            let holds_messages = || {
+                node.stream_spools()
+                    .0
+                    .lock()
+                    .get(&id)
+                    .is_some_and(StreamSpool::holds_messages)
+            };
+            if !running.contains(&id) && holds_messages() {
+                running.insert(id);
+                tasks.spawn(follow_home(node.clone(), id, grown.subscribe()));
+            }
+        }
+    }
+}
+
+/// Drops the messages that the home has captured, until the spool is empty.
+async fn follow_home(node: Node, id: StreamId, mut grown: watch::Receiver<()>) -> StreamId {
+    let mut step = MIN_STEP_BYTES;
+    let mut progress_at = Instant::now();
+    while let Some(stream) = node.stream_spools().get(id) {
+        // A trickle costs one question a second.
+        let ask_at = Instant::now() + ASK_INTERVAL;
+        let mut is_trickle = !stream.holds_many(&node);
+        while is_trickle && stream.holds_messages() && matches!(timeout_at(ask_at, grown.changed()).await, Ok(Ok(()))) {
+            is_trickle = !stream.holds_many(&node);
+        }
+        let is_prompt = progress_at.elapsed() < 2 * ASK_INTERVAL;
+        let Some((place, is_last)) = stream
+            .spool
+            .place_after(if is_trickle && is_prompt { u64::MAX } else { step })
+        else {
+            stream.spool.set_progressing(Progressing::Steadily);
+            break;
+        };
+        let asked_at = Instant::now();
+        if timeout(ANSWER_WITHIN, stream.confirm(&node, place)).await == Ok(true) {
+            progress_at = Instant::now();
+            step = match asked_at.elapsed() < QUICK_ANSWER {
+                true if is_last => step,
+                true => MAX_STEP_BYTES.min(step * 2),
+                false => MIN_STEP_BYTES.max(step / 2),
+            };
+            stream.spool.set_progressing(Progressing::Steadily);
+            continue;
+        }
+        step = MIN_STEP_BYTES;
+        stream.spool.set_progressing(match progress_at.elapsed() {
+            waited if waited >= STOPS_AFTER || stream.is_home_away(&node) => Progressing::Not,
+            waited if waited >= HALTS_AFTER => Progressing::Haltingly,
+            _ => Progressing::Steadily,
+        });
+        if !is_trickle {
+            tokio::time::sleep_until(asked_at + ASK_INTERVAL).await;
+        }
+    }
+    id
+}
+
+/// The messages of one instance that streams have yet to capture.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Uncaptured {
+    pub(crate) messages: u64,
+    /// Those among them that a crash would cost, because the disk is broken.
+    pub(crate) in_memory: u64,
+}
+
+/// Which messages of streams count as [`Uncaptured`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counted {
+    All,
+    /// Not the few that are on their way to a home that takes them. Every node stores each change of an inventory.
+    Waiting,
 }
 
 impl Node {
-    /// Finds the backlogs that have to be kept for streams. The broker must refuse publishes.
-    pub(crate) async fn uncaptured(&self, within: Duration) -> Vec<Uncaptured> {
-        let (until, mut found) = (Instant::now() + within, Vec::new());
-        for instance in Instance::ALL.into_iter().filter(|instance| !self.is_on_disk(*instance)) {
-            let (mut captures, mut backlog) = (Captures::of(self.streams().list(), instance), Vec::new());
-            if captures.streams.is_empty() {
+    /// The messages in the spools of streams, by instance.
+    pub(crate) fn uncaptured(&self, counted: Counted) -> BTreeMap<Instance, Uncaptured> {
+        let mut all = BTreeMap::<Instance, Uncaptured>::new();
+        let is_disk_broken = self.broker().spools().is_disk_broken();
+        let holding = self
+            .stream_spools()
+            .0
+            .lock()
+            .values()
+            .filter(|it| it.holds_messages())
+            .cloned()
+            .collect::<Vec<_>>();
+        for stream in holding {
+            let Some(figures) = stream.spool.figures() else {
                 continue;
-            }
-            self.broker().read_batches(instance, 1, usize::MAX, &mut backlog);
-            for BatchTail { batch, from } in &backlog {
-                let messages = batch.clone().range(*from..batch.len());
-                messages.for_each(|message| captures.add(&message));
-            }
-            let lacking = lacking(self, captures.into_last(), until).await;
-            let messages = lacking.iter().map(|(.., count)| count).sum();
-            if messages > 0 {
-                found.push(Uncaptured {
-                    instance,
-                    backlog,
-                    messages,
-                });
+            };
+            let waits =
+                figures.progressing != Progressing::Steadily || stream.is_home_away(self) || stream.holds_many(self);
+            if counted == Counted::All || waits {
+                let of_instance = all.entry(figures.instance).or_default();
+                of_instance.messages += figures.messages;
+                of_instance.in_memory += if is_disk_broken { figures.unwritten } else { 0 };
             }
         }
-        found
+        all
     }
 
-    /// Writes backlogs to the data directory. Returns the number of messages for streams that could not be written.
-    pub(crate) async fn keep_uncaptured(&self, all: Vec<Uncaptured>) -> u64 {
-        let mut lost = 0;
-        for Uncaptured {
-            instance,
-            backlog,
-            messages,
-        } in all
-        {
+    /// Waits until the homes have captured the last messages. The broker must refuse publishes.
+    pub(crate) async fn await_capture(&self, within: Duration) {
+        let until = Instant::now() + within;
+        let mut asking = JoinSet::new();
+        for stream in self.stream_spools().all() {
+            let Some((last, _)) = stream.spool.place_after(u64::MAX) else {
+                continue;
+            };
             let node = self.clone();
-            match on_disk(self.feeds().disk(), move || node.write_backlog(instance, &backlog)).await {
-                Ok(()) => {
-                    tracing::info!(%instance, messages, "messages that streams may lack are kept for the next start")
-                }
-                Err(err) => {
-                    let err = &err as &dyn std::error::Error;
-                    tracing::error!(%instance, messages, err, "cannot keep messages that streams may lack: they are lost with this node");
-                    lost += messages;
-                }
-            }
+            asking.spawn(async move { timeout_at(until, stream.confirm(&node, last)).await });
         }
-        lost
+        asking.join_all().await;
     }
-
-    fn write_backlog(&self, instance: Instance, backlog: &[BatchTail]) -> io::Result<()> {
-        let (feeds, broker) = (self.feeds(), self.broker());
-        let folder = kept::folder(&feeds.data_dir, instance, self.id());
-        let log = FeedLog::open(self.internals().disk().clone(), folder, broker.source().clone())?;
-        kept::write(&log, (&feeds.cluster, instance), backlog, salt(instance)).map_err(io::Error::other)?;
-        let retention = Retention {
-            bytes: BACKLOGS.saturating_mul(broker.settings(instance).backlog_bytes as u64),
-            age: Duration::ZERO,
-            messages: 0,
-        };
-        if log.prune(&retention, broker.timestamp()).is_ok_and(|files| files > 0) {
-            tracing::warn!(%instance, "messages from before earlier stops are deleted, although streams may lack them: there are too many");
-        }
-        Ok(())
-    }
-}
-
-/// Deletes the kept backlogs once they are not needed any more.
-pub(crate) fn delete_when_captured(node: &Node) {
-    let deleting = node.feeds().kept.iter();
-    let deleting = deleting.map(|(instance, log)| delete_kept(node.clone(), *instance, log.clone()));
-    deleting.for_each(|task| node.supervisor().spawn("delete kept messages", task));
-}
-
-async fn delete_kept(node: Node, instance: Instance, log: FeedLog) {
-    let (mut ticks, started) = (node.reporting().interval(ASK_INTERVAL), Instant::now());
-    // `None` until the files are read.
-    let mut left = None;
-    loop {
-        ticks.tick().await;
-        // Then the files were moved.
-        if node.is_on_disk(instance) {
-            return;
-        }
-        if left.is_none() {
-            let (captures, files) = (Captures::of(node.streams().list(), instance), log.clone());
-            left = on_disk(log.disk(), move || read(captures, &files)).await.ok();
-        }
-        if let Some(streams) = left.take() {
-            left = Some(lacking(&node, streams, Instant::now() + ASK_WITHIN).await);
-        }
-        if left.as_ref().is_some_and(Vec::is_empty) || started.elapsed() > node.broker().settings(instance).backlog_age
-        {
-            break;
-        }
-    }
-    for (stream, _, messages) in left.into_iter().flatten() {
-        tracing::warn!(stream = %stream.name, home = %stream.home, messages, "messages from before the last stop are deleted by their age, although their stream may lack them");
-    }
-    let files = log.clone();
-    if let Err(err) = on_disk(log.disk(), move || files.delete_all()).await {
-        tracing::warn!(%instance, %err, "cannot delete the messages that were kept for streams");
-    }
-}
-
-/// Finds the last kept message of each stream. Blocks.
-fn read(mut captures: Captures, log: &FeedLog) -> io::Result<Vec<(StreamInfo, MessageId, u64)>> {
-    let mut from = Epoch(0);
-    while let Some(mut feed) = FeedStore::open(log, from, 1) {
-        while let Some(stored) = feed.read()? {
-            if let Stored::Messages(batch) = stored {
-                batch.envelopes().for_each(|message| captures.add(&message));
-            }
-        }
-        from = feed.source().epoch.next();
-    }
-    Ok(captures.into_last())
 }

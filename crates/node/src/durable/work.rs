@@ -53,14 +53,14 @@ pub(crate) use self::losses::{Loss, raise_work_lost, report_crash};
 pub(crate) use self::metrics::report_metrics;
 use crate::durable::streams::is_done_before;
 use crate::internals::Internals;
+use crate::messaging::Messaging;
 use crate::messaging::selection::select;
 use crate::node::Node;
 
 /// # Work groups
 impl Node {
     /// Creates a group, or changes its settings, except its instance. Returns whether it is new. Messages wait for the
-    /// group from then on, also while it has no workers. Those of an instance in memory survive a clean stop, but no
-    /// crash.
+    /// group from then on, also while it has no workers. They wait on the disk of the node that has published them.
     ///
     /// # Errors
     /// [`GroupError`]; nothing has changed.
@@ -267,11 +267,12 @@ impl Internals<'_> {
 }
 
 /// What groups need to know about the messages of a node with these streams.
-pub(crate) fn messages(streams: &Arc<NodeStreams>, inboxes: &Arc<Inboxes>) -> Messages {
+pub(crate) fn messages(bus: &Messaging, streams: &Arc<NodeStreams>, inboxes: &Arc<Inboxes>) -> Messages {
     Messages {
         streams: streams.clone(),
         steps: inboxes.clone(),
         select: selection_of,
+        spools: bus.spools.writer.clone(),
     }
 }
 

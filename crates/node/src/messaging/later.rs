@@ -1,12 +1,15 @@
 //! Publishing messages later: a node keeps them until they are due.
 //!
 //! One task has the schedule, writes its journal and publishes. A message that is due is published with its id as
-//! idempotency key. So it is not published twice if the node ends before the journal records it as published.
+//! idempotency key. If the node ends before the journal records it as published, it is published again, and an instance
+//! on disk and a stream recognise it.
 
 mod elsewhere;
 mod journal;
 mod keeper;
+mod writing;
 
+use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -159,9 +162,8 @@ fn names(nodes: &[NodeId]) -> String {
 impl Node {
     /// Publishes a message when it is due. Until then it can be [cancelled](Self::cancel_later).
     ///
-    /// If the instance is on disk, so is the message when this returns: it is published once, also if the node is
-    /// restarted. If it became due in the meantime, it is published at once. In memory, it survives a clean stop,
-    /// but no crash.
+    /// The message is on disk when this returns, and survives a restart. If it became due in the meantime, it is published at
+    /// once. While the disk is broken, a message of an instance in memory is accepted all the same, and waits in memory.
     ///
     /// A message with an idempotency key is accepted once, as by [`publish_once`](Self::publish_once). Dropping the
     /// future does not cancel the message.
@@ -208,7 +210,7 @@ impl Node {
             publisher: publisher.to_owned(),
             due,
             delay,
-            is_on_disk: self.is_on_disk(instance),
+            is_on_disk: true,
         };
         let first_sent = attempt.first_sent;
         let accepted = self
@@ -254,9 +256,8 @@ enum Request {
         ResultSender<AcceptedLater, LaterError>,
     ),
     Cancel(LaterId, ResultSender<LaterMessage, CancelError>),
-    /// Answered once nothing is being written, and nothing more will be. With the flag, the messages in memory are written
-    /// first; the answer is the number of those that could not be.
-    Stop(bool, oneshot::Sender<u64>),
+    /// Answered once nothing is being written, and nothing more will be.
+    Stop(oneshot::Sender<()>),
 }
 
 type ResultSender<T, E> = oneshot::Sender<Result<T, E>>;
@@ -279,7 +280,11 @@ impl LaterMessages {
         };
         if let Some(refused) = refused {
             let schedule = refused.schedule.lock();
-            messages.extend(schedule.all_waiting().filter(|message| !message.is_on_disk).cloned());
+            let written: HashSet<LaterId> = messages.iter().map(|message| message.id).collect();
+            let in_memory = schedule
+                .all_waiting()
+                .filter(|message| !message.is_on_disk && !written.contains(&message.id));
+            messages.extend(in_memory.cloned());
         }
         let mut schedule = Schedule::default();
         schedule.follow_clock(clock, uptime);
@@ -312,18 +317,13 @@ impl LaterMessages {
     }
 
     /// Ends the writing, so that the next epoch can read the journal. The messages of the present epoch must be stored.
-    /// With `keeps_waiting`, writes the messages in memory, too, and returns how many of these are lost.
-    pub(crate) async fn stop(&self, keeps_waiting: bool) -> u64 {
-        let stopping = tokio::time::timeout(STOP_WITHIN, self.ask(|answer| Request::Stop(keeps_waiting, answer)));
-        let Ok(lost) = stopping.await else {
+    pub(crate) async fn stop(&self) {
+        if tokio::time::timeout(STOP_WITHIN, self.ask(Request::Stop))
+            .await
+            .is_err()
+        {
             tracing::error!("the disk does not answer: messages that were published later may be published again");
-            let schedule = self.schedule.lock();
-            return schedule
-                .all()
-                .filter(|message| keeps_waiting && !message.is_on_disk)
-                .count() as u64;
-        };
-        lost.unwrap_or_default()
+        }
     }
 
     /// Sends a request to the task. `None` if the node has stopped.

@@ -5,17 +5,17 @@ mod elsewhere;
 mod waiting;
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 #[doc(inline)]
 pub use bellwether_broker::Attempt;
-#[doc(hidden)]
-pub use bellwether_broker::Wakeups;
 use bellwether_broker::{NotPublished, PublishError};
+#[doc(hidden)]
+pub use bellwether_broker::{Publisher, Wakeups};
 use bellwether_catalogue::spelling::{canonical_draft, canonical_topic};
 #[doc(inline)]
 pub use bellwether_mesh::Outcome;
-use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, MessageId};
+use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, MessageId, Topic};
 
 pub use self::confirmed::{Confirmed, PeerOutcome, PublishConfirmedError};
 pub(crate) use self::elsewhere::Elsewhere;
@@ -54,9 +54,10 @@ impl Node {
     /// returned: see [`publish_once`](Self::publish_once).
     ///
     /// # Errors
-    /// [`PublishError`]; nothing was published.
+    /// [`PublishError`]; nothing was published. A loop that outruns the disk or the stream of its topic gets
+    /// [`PublishError::Storage`] in the end; `publish_waiting` slows down instead.
     pub fn publish(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
-        match self.publish_attempt(instance, draft, Attempt::default()) {
+        match self.publish_attempt(Publisher::Answered, instance, draft, Attempt::default()) {
             Ok(seq) => Ok(self.internals().id_of(instance, seq)),
             Err(not_published) => not_published.into_id(),
         }
@@ -69,7 +70,7 @@ impl Node {
     pub fn publish_json(
         &self,
         instance: Instance,
-        topic: bellwether_message::Topic,
+        topic: Topic,
         event: impl Into<Cow<'static, str>>,
         value: &(impl serde::Serialize + ?Sized),
     ) -> Result<MessageId, PublishError> {
@@ -93,26 +94,31 @@ impl Node {
         draft: &Draft,
         attempt: Attempt<'_>,
     ) -> Result<PublishedOnce, PublishError> {
-        self.published_once(instance, self.publish_attempt(instance, draft, attempt))
+        self.published_once(
+            instance,
+            self.publish_attempt(Publisher::Answered, instance, draft, attempt),
+        )
     }
 
     /// Like [`publish_once`](Self::publish_once), but returns only the seq of the message. The id is added as the last
     /// step, because it takes time to move it from result to result.
     fn publish_attempt(
         &self,
+        publisher: Publisher,
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
     ) -> Result<u64, Box<NotPublished>> {
         self.publish_by(instance, draft, Some(attempt), Check::Now, |draft| {
-            self.broker().publish_once(instance, draft, attempt)
+            self.broker().publish_once(publisher, instance, draft, attempt)
         })
     }
 
     /// Publishes a message that was accepted earlier, whatever has happened to its event type since.
     pub(crate) fn publish_accepted(&self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
         let published = self.publish_by(instance, draft, Some(Attempt::default()), Check::Done, |draft| {
-            self.broker().publish_once(instance, draft, Attempt::default())
+            self.broker()
+                .publish_once(Publisher::Patient, instance, draft, Attempt::default())
         });
         self.published_once(instance, published)
     }
@@ -177,10 +183,44 @@ impl Node {
 }
 
 impl Internals<'_> {
+    /// Like [`publish_once`](Node::publish_once), for a client that may get no answer.
+    pub fn publish_as(
+        self,
+        publisher: Publisher,
+        instance: Instance,
+        draft: &Draft,
+    ) -> Result<PublishedOnce, PublishError> {
+        let published = self
+            .node
+            .publish_attempt(publisher, instance, draft, Attempt::default());
+        self.node.published_once(instance, published)
+    }
+
+    /// Waits while the disk or a stream is behind with the messages on a topic. Cancel safe.
+    pub async fn spool_room(self, instance: Instance, topic: &Topic) {
+        let topic = canonical_topic(instance, topic);
+        self.node.broker().spool_room(instance, topic.as_str()).await;
+    }
+
+    /// Whether a message has yet to be written to a spool.
+    pub fn is_unwritten(self, id: &MessageId) -> bool {
+        id.epoch == self.node.epoch() && self.node.broker().spools().is_unwritten(id.instance, id.seq)
+    }
+
+    /// Waits until the messages of the present epoch with these seqs are written to the spools that need them. Cancel safe.
+    pub async fn spooled(self, instance: Instance, seqs: RangeInclusive<u64>) {
+        self.node.broker().spools().written(instance, seqs).await;
+    }
+
     /// Like [`publish`](Node::publish), also if a message with the same idempotency key was published before.
-    pub fn publish_always(self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
+    pub fn publish_always(
+        self,
+        publisher: Publisher,
+        instance: Instance,
+        draft: &Draft,
+    ) -> Result<PublishedOnce, PublishError> {
         let published = self.node.publish_by(instance, draft, None, Check::Now, |draft| {
-            Ok(self.node.broker().publish(instance, draft)?.seq)
+            Ok(self.node.broker().publish_as(publisher, instance, draft)?.seq)
         });
         self.node.published_once(instance, published)
     }
@@ -193,6 +233,7 @@ impl Internals<'_> {
     /// there are more. `payloads` must not use the node. Readers may not be woken until `wakeups` is dropped.
     pub fn publish_many<'a>(
         self,
+        publisher: Publisher,
         instance: Instance,
         draft: &mut Draft,
         mut payloads: impl Iterator<Item = &'a [u8]>,
@@ -203,15 +244,18 @@ impl Internals<'_> {
         let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging | Instance::Alerts)
             || self.node.event_types().of(instance, draft).is_some();
         if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
-            return self.node.broker().publish_many(instance, draft, payloads, wakeups);
+            return self
+                .node
+                .broker()
+                .publish_many(publisher, instance, draft, payloads, wakeups);
         }
         let Some(payload) = payloads.next() else {
             return (0..0, Ok(()));
         };
         draft.payload.clear();
         draft.payload.extend_from_slice(payload);
-        match self.node.publish(instance, draft) {
-            Ok(id) => (id.seq..id.seq + 1, Ok(())),
+        match self.publish_as(publisher, instance, draft) {
+            Ok(PublishedOnce { id, .. }) => (id.seq..id.seq + 1, Ok(())),
             Err(err) => (0..0, Err(err)),
         }
     }

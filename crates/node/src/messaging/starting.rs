@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::Broker;
+use bellwether_broker::{Broker, Storage};
 use bellwether_config::Config;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Mesh, MeshSettings, NoticeFiles, Supervisor, WorkStream};
-use bellwether_message::{Epoch, KeyRing, Source, WallClock};
+use bellwether_message::{Epoch, Instance, KeyRing, Source, WallClock};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, DiskHealth, WatchedDisk};
 use tokio::sync::mpsc;
@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use super::later::Keeper;
 use super::witness::Requests;
 use super::{
-    CleanStops, Elsewhere, EventTypes, Feeds, LaterMessages, MembersFile, Messaging, Presence, Spans, Witness,
-    epoch_file, health_of_files, storage, stored_names,
+    CleanStops, Elsewhere, EventTypes, Feeds, LaterMessages, MembersFile, Messaging, Presence, Spans, SpoolDisk,
+    Witness, epoch_file, health_of_files, storage, stored_names,
 };
 use crate::directory_lock::DirectoryLock;
 use crate::host::Host;
@@ -59,6 +59,12 @@ impl Messaging {
         let was_writable = was_writable || !disk.may_block();
         // Before anything is published.
         let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, config, &broker)?;
+        // An instance that a client has put on disk keeps its spools: its retention knows nothing of consumers.
+        let is_spooled = |instance: &Instance| {
+            config.instances[instance.index()].storage == Storage::Memory || broker.store(*instance).is_none()
+        };
+        let spooled = Vec::from_iter(Instance::ALL.into_iter().filter(is_spooled));
+        let spools = SpoolDisk::open(disk.clone(), disk_health.clone(), &data_dir, &broker, &spooled);
         let history = storage::history::open(unwatched, &data_dir, config, &broker, clock);
         let clean_stops = was_writable.then(|| CleanStops::open(disk.clone(), &data_dir));
         let clean_stops = clean_stops.unwrap_or_default();
@@ -103,6 +109,7 @@ impl Messaging {
             clean_stops,
             spans,
             feeds,
+            spools,
             history,
             later,
             elsewhere: Arc::new(Elsewhere::default()),
@@ -117,6 +124,7 @@ impl Messaging {
         if let Some(history) = &self.history {
             tasks.spawn("history", history.clone().run(mesh.clone()));
         }
+        self.spools.start(tasks);
         let watching = health.run(self.disk().clone(), self.data_dir.as_path().into());
         tasks.spawn_forever("watch the disk", watching);
         if let Some((file, mesh)) = self.members_file.clone().zip(mesh.clone()) {

@@ -18,7 +18,6 @@ use bellwether_store::{CommitThread, Committer, Disk, FeedLog, Next, kept, layou
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::hooks;
 use crate::internals::Internals;
 use crate::node::StartError;
 
@@ -38,8 +37,6 @@ pub(crate) struct Feeds {
     in_memory: BTreeSet<Instance>,
     /// Feeds that are not stored yet.
     opened: Vec<(Instance, Committer)>,
-    /// Backlogs that earlier epochs have [kept](kept) of instances in memory.
-    pub(crate) kept: Vec<(Instance, FeedLog)>,
     threads: Mutex<Vec<CommitThread>>,
     /// For the tasks that store feeds instead of threads, on a disk that never blocks. Set once they are to stop: when
     /// they give up messages that they cannot store.
@@ -114,7 +111,6 @@ impl Feeds {
         let is_in_memory =
             |instance: &Instance| broker.store(*instance).is_none() && has_configured_storage(config, *instance);
         let feeds = Self {
-            kept: open_kept(&disk, data_dir, broker),
             disk,
             data_dir: data_dir.to_owned(),
             cluster: config.cluster.clone(),
@@ -215,7 +211,7 @@ impl Drop for Feeds {
 }
 
 /// Salt for the files of an instance: random numbers from the standard library, so that each has keys of its own.
-pub(crate) fn salt(instance: Instance) -> u64 {
+fn salt(instance: Instance) -> u64 {
     RandomState::new().hash_one(instance.index())
 }
 
@@ -302,33 +298,6 @@ fn has_configured_storage(config: &Config, instance: Instance) -> bool {
     config.origin(&format!("instances.{instance}.storage")) != Origin::Program
 }
 
-/// Opens what earlier epochs have kept of the instances in memory, and attaches it to the broker.
-fn open_kept(disk: &Arc<dyn Disk>, data_dir: &Path, broker: &Broker) -> Vec<(Instance, FeedLog)> {
-    let mut logs = Vec::new();
-    for instance in Instance::ALL
-        .into_iter()
-        .filter(|instance| broker.store(*instance).is_none())
-    {
-        let folder = kept::folder(data_dir, instance, &broker.source().node);
-        let log = FeedLog::newest_epoch(&**disk, &folder).and_then(|newest| {
-            let log = newest.map(|_| FeedLog::open(disk.clone(), folder.clone(), broker.source().clone()));
-            log.transpose()
-        });
-        match log {
-            Ok(Some(log)) => {
-                broker.attach_kept(instance, Arc::new(log.clone()));
-                logs.push((instance, log));
-            }
-            Ok(None) => {}
-            Err(err) if err.kind() == io::ErrorKind::NotADirectory => {}
-            Err(err) => {
-                tracing::error!(folder = %folder.display(), %err, "cannot read the messages that were kept for streams: they stay where they are");
-            }
-        }
-    }
-    logs
-}
-
 impl<'n> Internals<'n> {
     /// The disk of the [data directory](Node::data_dir), for the parts of a program that keep a state there.
     pub fn disk(self) -> &'n Arc<dyn Disk> {
@@ -346,9 +315,7 @@ impl<'n> Internals<'n> {
         }
         let node = self.node.clone();
         let adding = move || node.feeds().add(instance, node.broker(), node.supervisor());
-        bellwether_mesh::on_disk(self.node.feeds().disk(), adding).await?;
-        hooks::on_kept_on_disk(self.node, instance);
-        Ok(())
+        bellwether_mesh::on_disk(self.node.feeds().disk(), adding).await
     }
 }
 

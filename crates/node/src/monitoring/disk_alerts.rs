@@ -33,10 +33,14 @@ impl Node {
 
     /// Continues a sentence that begins with "the disk".
     pub(crate) fn disk_words(&self, trouble: Option<DiskTrouble>) -> Option<String> {
+        let lacks_space = self.messaging().spools.writer.lacks_space();
         let needs_restart = || self.streams().failed_here().iter().any(|name| !self.has_voters(name));
         match trouble {
             Some(trouble) if trouble.stops_writes() => Some(trouble.to_string()),
             _ if needs_restart() => Some("has lost a write: check it, and restart the node".to_owned()),
+            _ if lacks_space => {
+                Some("is nearly full: messages for streams and work groups wait in memory only".to_owned())
+            }
             slow => slow.map(|slow| slow.to_string()),
         }
     }
@@ -131,15 +135,22 @@ impl DiskAlerts {
             0
         };
         let stuck = self.stuck_streams(node);
-        let is_failing = stops_writes || !stuck.is_empty();
+        let lacks_space = node.messaging().spools.writer.lacks_space();
+        let is_failing = stops_writes || lacks_space || !stuck.is_empty();
         let is_slow = trouble.is_some() && !is_failing;
-        let cause = (trouble == Some(DiskTrouble::Full)).then(|| json!({COMMON_CAUSE: full_pool(None, own)}));
+        let cause =
+            (lacks_space || trouble == Some(DiskTrouble::Full)).then(|| json!({COMMON_CAUSE: full_pool(None, own)}));
         let words = node.disk_words(trouble).unwrap_or_default();
         let problem = |kind, words| Problem::new(kind, own, words).context(json!({"node": own}));
         let failing = is_failing.then(|| match named(&stuck) {
             Some(streams) => {
                 let words = format!("appends to {streams} fail, because the disk of {own} {words}");
                 problem(Kind::DiskFailing, words).severity(Severity::Critical)
+            }
+            None if stops_writes && node.broker().spools().is_disk_broken() => {
+                let words =
+                    format!("the disk of {own} {words}; messages for streams and work groups wait in memory only");
+                problem(Kind::DiskFailing, words)
             }
             None => problem(Kind::DiskFailing, format!("the disk of {own} {words}")),
         });

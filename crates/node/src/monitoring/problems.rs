@@ -40,6 +40,11 @@ impl Node {
             self.disk_words(trouble)
                 .map(|words| own::disk(id, &words, is_only_slow)),
         );
+        if !self.messaging().was_writable && self.broker().spools().has_consumers() {
+            let words =
+                format!("{id} cannot write its data directory: a crash loses its messages for streams and work groups");
+            found.push(Problem::new(Kind::DataDirUnwritable, id, words).severity(Severity::Warning));
+        }
         found.extend(self.history_problem());
         let cut = self.history().and_then(|history| history.cut());
         found.extend(cut.map(|cut| own::history_cut_short(id, &cut.writer, cut.service.as_deref())));

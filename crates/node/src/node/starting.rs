@@ -11,7 +11,7 @@ use bellwether_store::{Disk, OsDisk};
 use tokio::sync::mpsc;
 
 use super::{Inner, Node, StopState};
-use crate::durable::{Durable, inventory, streams, uncaptured, work};
+use crate::durable::{Durable, inventory, spool_alerts, streams, uncaptured, work};
 use crate::host::Host;
 use crate::internals::Internals;
 use crate::messaging::spans::Spans;
@@ -64,7 +64,7 @@ impl Node {
             tasks.spawn_forever("inventories", inventory::follow_inventories(node.clone()));
             tasks.spawn_forever("report problems", report_problems(node.clone()));
             tasks.spawn_forever("report metrics of work", work::report_metrics(node.clone()));
-            uncaptured::delete_when_captured(&node);
+            tasks.spawn_forever("spools of streams", uncaptured::follow_streams(node.clone()));
             node.answer_backup_contents();
             tasks.spawn_forever("publish snapshots", snapshot::publish_on_request(node.clone()));
             tasks.spawn_forever("publish heads of feeds", witness::run(node.clone(), requests));
@@ -140,6 +140,7 @@ async fn report_problems(node: Node) {
     tokio::join!(
         work::report_problems(&node),
         streams::report_problems(&node),
+        spool_alerts::report(&node),
         disk_alerts::report(&node)
     );
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bellwether_config::Config;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, Mesh, Parting};
-use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId};
 use bellwether_problems::Kind;
 use bellwether_reporting::ReportingNode;
@@ -18,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::durable::inventory::Item;
 use crate::durable::kept::{Kept, KeptKind};
-use crate::durable::uncaptured::Uncaptured;
+use crate::durable::uncaptured::Counted;
 use crate::durable::work::{Loss, raise_work_lost};
 use crate::internals::Internals;
 use crate::messaging::epoch_file;
@@ -28,7 +27,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for the disk and the holder to take the last messages for the history.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A node that still waits for streams or workers after this time saves its work, because it may be killed at any time.
+/// A node that still waits for streams or workers after this time ends its files, because it may be killed at any time.
 const SAVE_AFTER: Duration = Duration::from_secs(1);
 
 /// Work that a program finishes once its node refuses publishes, up to the given time.
@@ -66,7 +65,7 @@ struct Plan {
     for_copies: Option<Duration>,
     /// Whether peers have refused the node. Its next epoch takes over its memory and its feeds.
     starts_again: bool,
-    /// Whether the node saves its work. After an earlier stop, the files are not this node's. A spoilt epoch ends like a crash.
+    /// Whether the node accounts for its work. After an earlier stop, the files are not this node's. A spoilt epoch ends like a crash.
     keeps_waiting: bool,
     is_for_good: bool,
 }
@@ -81,11 +80,6 @@ impl Plan {
     fn for_answers(&self) -> Duration {
         self.first_half().max(self.within / 8)
     }
-
-    /// Whether the node also saves what does not wait for work groups.
-    fn keeps_others(&self) -> bool {
-        self.keeps_waiting && !is_planted(Planted::WaitingWorkDropped)
-    }
 }
 
 /// # Stop
@@ -96,8 +90,8 @@ impl Node {
     /// of that time, and for up to the [copy timeout](crate::NodeBuilder::copy_timeout) more while they are copied to other
     /// nodes. [`left_behind`](Self::left_behind) names the streams that cannot.
     ///
-    /// Messages in memory that wait for a work group, a stream or their time are written to the data directory, for the
-    /// next start. If that fails, [`lost_at_stop`](Self::lost_at_stop) has their number.
+    /// Messages that wait for a work group, a stream or their time stay in the data directory, for the next start. If the disk
+    /// has not taken them, [`lost_at_stop`](Self::lost_at_stop) has their number.
     pub async fn shutdown(&self) -> Stopped {
         self.stop(false, None).await
     }
@@ -123,16 +117,16 @@ impl Node {
                 }
             };
             let work = self.finish_work(plan, last_work, &streams_done);
-            let ((stranded, cut_short), (uncaptured, is_saved)) = tokio::join!(streams, work);
+            let ((stranded, cut_short), ()) = tokio::join!(streams, work);
             if plan.keeps_waiting {
                 *inner.stop.copies_cut_short.lock() = plan.for_copies.map_or_else(Vec::new, |_| cut_short);
                 let stranded = stranded.into_iter().map(Kept::from).collect();
-                self.account(plan, stranded, self.work_with(&uncaptured)).await;
+                self.account(plan, stranded, self.own_work(Counted::All)).await;
             }
             self.broker().refuse_publishes_in(Instance::Alerts);
             self.streams_state().stop().await;
             let unconfirmed = self.end_feeds(plan).await;
-            self.close(plan, if is_saved { Vec::new() } else { uncaptured }).await;
+            self.close(plan).await;
             Stopped { unconfirmed }
         })
     }
@@ -184,14 +178,8 @@ impl Node {
         }
     }
 
-    /// Lets workers do what they can, until the streams are done. Returns the messages that streams may lack, and whether these
-    /// are saved.
-    async fn finish_work(
-        &self,
-        plan: Plan,
-        last_work: Option<LastWork<'_>>,
-        streams_done: &CancellationToken,
-    ) -> (Vec<Uncaptured>, bool) {
+    /// Lets workers do what they can, until the streams are done. Then waits for the homes of streams.
+    async fn finish_work(&self, plan: Plan, last_work: Option<LastWork<'_>>, streams_done: &CancellationToken) {
         let work_done = CancellationToken::new();
         let working = async {
             let _done = work_done.clone().drop_guard();
@@ -202,41 +190,28 @@ impl Node {
             let asking = async {
                 streams_done.cancelled().await;
                 // A home that answers too late may cost an alert, so it gets this time however long the rest has taken.
-                self.uncaptured_at_stop(plan, plan.within / 2).await
+                if plan.keeps_waiting {
+                    self.await_capture(plan.within / 2).await;
+                }
             };
-            tokio::join!(self.groups_state().drain(plan.for_answers()), asking).1
+            tokio::join!(self.groups_state().drain(plan.for_answers()), asking);
         };
         let saving = async {
-            plan.keeps_waiting
-                && plan.for_copies.is_some()
-                && timeout(SAVE_AFTER, work_done.cancelled()).await.is_err()
-                && self.save_early(plan).await
+            let may_take_long = plan.keeps_waiting && plan.for_copies.is_some();
+            if may_take_long && timeout(SAVE_AFTER, work_done.cancelled()).await.is_err() {
+                self.save_early(plan).await;
+            }
         };
-        tokio::join!(working, saving)
+        tokio::join!(working, saving);
     }
 
-    /// Writes all that a kill would cost, while the links deliver the last messages. Returns whether the messages that streams
-    /// may lack are saved. The end of the stop tries again with these and with jobs, and counts what is lost.
-    async fn save_early(&self, plan: Plan) -> bool {
-        self.groups_state().keep_waiting().await;
-        self.store_messages(plan, plan.within / 2).await;
+    /// Writes all that a kill would cost, while the links deliver the last messages.
+    async fn save_early(&self, plan: Plan) {
+        self.store_messages(plan.within / 2).await;
         self.messaging().clean_stops.close(self.broker(), self.mesh()).await;
-        let uncaptured = self.uncaptured_at_stop(plan, SAVE_AFTER).await;
-        let inventory = self.inventory(self.work_with(&uncaptured), true);
-        let is_saved = self.keep_uncaptured(uncaptured).await == 0;
+        self.await_capture(SAVE_AFTER).await;
+        let inventory = self.inventory(self.own_work(Counted::All), true);
         self.inventories().share_last(&inventory, plan.within / 8).await;
-        is_saved
-    }
-
-    async fn uncaptured_at_stop(&self, plan: Plan, within: Duration) -> Vec<Uncaptured> {
-        match plan.keeps_others() {
-            true => self.uncaptured(within).await,
-            false => Vec::new(),
-        }
-    }
-
-    fn work_with(&self, uncaptured: &[Uncaptured]) -> Vec<Item> {
-        self.own_work(uncaptured.iter().map(|backlog| (backlog.instance, backlog.messages)))
     }
 
     /// Tells the caller, the log and the members what the node leaves behind.
@@ -274,10 +249,10 @@ impl Node {
         self.inventories().share_last(&inventory, plan.within / 8).await;
     }
 
-    /// Ends the feeds on disk, and writes the delayed messages. Only the first call does anything.
-    async fn store_messages(&self, plan: Plan, within: Duration) {
+    /// Ends the feeds on disk, and the journal of the delayed messages. Only the first call does anything.
+    async fn store_messages(&self, within: Duration) {
         self.feeds().stop(within).await;
-        self.add_lost(self.messaging().later.stop(plan.keeps_others()).await);
+        self.messaging().later.stop().await;
     }
 
     /// Returns the peers that have not confirmed the feeds.
@@ -300,7 +275,7 @@ impl Node {
             // A member that gets them too late takes them from the others.
             let _ = timeout(within / 4, ReportingNode::hand_over(self.reporting())).await;
         };
-        tokio::join!(self.store_messages(plan, within / 2), history, announced, alerts);
+        tokio::join!(self.store_messages(within / 2), history, announced, alerts);
         // A full disk leaves half of the time to the peers.
         let within = within.saturating_sub(began.elapsed()).max(within / 2);
         match self.mesh() {
@@ -310,7 +285,7 @@ impl Node {
     }
 
     /// Ends the subscriptions and tasks, and closes the files.
-    async fn close(&self, plan: Plan, uncaptured: Vec<Uncaptured>) {
+    async fn close(&self, plan: Plan) {
         let (bus, is_first) = (self.messaging(), !self.supervisor().is_stopping());
         ReportingNode::end(self.reporting());
         match plan.starts_again {
@@ -326,8 +301,14 @@ impl Node {
         }
         ReportingNode::close(self.reporting()).await;
         bus.event_types.stop().await;
-        self.add_lost(self.keep_uncaptured(uncaptured).await);
-        self.add_lost(self.groups_state().close(plan.keeps_waiting).await);
+        self.groups_state().close().await;
+        if is_first {
+            let unwritten = bus.spools.close().await;
+            // The next epoch takes over the memory of a node that peers have refused.
+            if !plan.starts_again {
+                self.count_lost(unwritten);
+            }
+        }
         if plan.keeps_waiting || self.broker().is_spoilt() {
             bus.clean_stops.close(self.broker(), self.mesh()).await;
         }
@@ -337,8 +318,19 @@ impl Node {
         drop(bus.lock.lock().take());
     }
 
-    fn add_lost(&self, messages: u64) {
-        self.inner.stop.lost_at_stop.fetch_add(messages, Ordering::Relaxed);
+    /// Counts the unwritten messages of spools as lost, with the delayed messages that are only in memory.
+    fn count_lost(&self, unwritten: u64) {
+        let (_, delayed) = self.messaging().later.count();
+        if delayed > 0 {
+            tracing::error!(
+                messages = delayed,
+                "cannot keep the messages to publish later: they are lost with this node"
+            );
+        }
+        self.inner
+            .stop
+            .lost_at_stop
+            .store(unwritten + delayed, Ordering::Relaxed);
     }
 
     /// After a stop: the streams that cannot be used until this node is back, and the work that waits for it. After a stop for

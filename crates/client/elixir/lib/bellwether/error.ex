@@ -14,8 +14,8 @@ defmodule Bellwether.Error do
   @reasons Map.new(
              ~w(bad_field bad_host bad_json bad_pattern bad_token bad_topic denied disk_full excluded invalid_fields
                 invalid_node_fields invalid_payload invalid_timestamp limit_exceeded missing_fields no_room not_stored
-                reserved_topic stopping storage_failed too_large too_many_connections too_many_patterns unauthenticated
-                unknown_outcome unknown_words)a,
+                reserved_topic spool_full stopping storage_failed too_large too_many_connections too_many_patterns
+                unauthenticated unknown_outcome unknown_words)a,
              &{Atom.to_string(&1), &1}
            )
 

@@ -9,11 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::work::GroupName;
-use bellwether_client::{Client, Job, Path, Worker};
-use bellwether_message::Instance;
+use bellwether_client::{Client, Job, Worker};
 use bellwether_text::Line;
 use clap::Args;
-use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::interval;
 
@@ -101,12 +99,7 @@ impl Work {
                 let work = client.work(self.group.as_str()).topics(topics.clone());
                 work.open().await.map_err(|err| unknown_group(err, &self.group, "work"))
             };
-            let warning = match topics.first() {
-                Some((instance, _)) => self.memory_warning(&client, *instance).await,
-                None => None,
-            };
             let mut workers = vec![open(&client).await?];
-            print_warnings(warning);
             for _ in 1..self.jobs {
                 workers.push(open(&client).await?);
             }
@@ -118,21 +111,6 @@ impl Work {
                     run_commands(workers, &command, &source).await
                 }
             }
-        })
-    }
-
-    /// What a crash costs, if this command is about to create its group in an instance in memory.
-    async fn memory_warning(&self, client: &Client, instance: Instance) -> Option<String> {
-        let group = client
-            .get::<Value>(&Path::new("/v1/groups").segment(self.group.as_str()))
-            .await;
-        group.err().filter(|err| err.reason() == Some("unknown_group"))?;
-        let instances: Vec<Value> = client.get("/v1/instances").await.ok()?;
-        let is_in_memory = |info: &Value| info["instance"] == instance.name() && info["storage"] == "memory";
-        instances.iter().any(is_in_memory).then(|| {
-            format!(
-                "`{instance}` is kept in memory: waiting messages of the new group survive a clean stop, but no crash"
-            )
         })
     }
 

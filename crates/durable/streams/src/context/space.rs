@@ -15,10 +15,8 @@ use bellwether_store::{Disk, DiskSpace};
 
 use super::random;
 
-/// The reserve is an eighth of the disk, up to this size in bytes.
-const MAX_RESERVE: u64 = 256 * 1024 * 1024;
 /// While this many bytes may be appended, the disk is asked at most once in this time. No disk writes as much in that time.
-const PLENTY: (u64, Duration) = (4 * MAX_RESERVE, Duration::from_millis(50));
+const PLENTY: (u64, Duration) = (4 * DiskSpace::MAX_RESERVE, Duration::from_millis(50));
 /// Name of the spare file, in the folder of the streams.
 const SPARE: &str = "spare";
 /// Name of the file that tests whether the disk takes writes. It is deleted at once.
@@ -46,11 +44,7 @@ pub(crate) struct Space {
 
 /// Bytes that can be written without taking the reserve, or half of it.
 fn room_in(space: DiskSpace, takes_half: bool) -> u64 {
-    space.free.saturating_sub(reserve_of(space) >> u8::from(takes_half))
-}
-
-fn reserve_of(space: DiskSpace) -> u64 {
-    MAX_RESERVE.min(space.capacity / 8)
+    space.free.saturating_sub(space.reserve() >> u8::from(takes_half))
 }
 
 impl Space {
@@ -70,7 +64,7 @@ impl Space {
     fn look(&self) -> Option<DiskSpace> {
         let space = self.disk.space(&self.folder);
         *self.known.lock() = space;
-        let is_short = space.is_some_and(|space| room_in(space, false) < reserve_of(space));
+        let is_short = space.is_some_and(|space| room_in(space, false) < space.reserve());
         self.is_short.store(is_short, Ordering::Relaxed);
         space
     }
@@ -127,7 +121,7 @@ impl Space {
     pub(super) fn refuses_copies(&self) -> bool {
         self.known
             .lock()
-            .is_some_and(|space| room_in(space, true) < reserve_of(space) / 4)
+            .is_some_and(|space| room_in(space, true) < space.reserve() / 4)
     }
 
     /// Notes that an append of this size was refused, because there was less room.
@@ -201,13 +195,13 @@ mod tests {
         let (disk, (plenty, lasts)) = (RecordedDisk::default(), PLENTY);
         let space = Space::new(Arc::new(disk.clone()), PathBuf::new());
         let room_with = |room: u64, now| {
-            disk.show_capacity((room + MAX_RESERVE) as usize);
+            disk.show_capacity((room + DiskSpace::MAX_RESERVE) as usize);
             space.room(now).0
         };
         assert_eq!(room_with(3 * plenty, lasts), 3 * plenty);
         assert_eq!(room_with(2 * plenty, lasts + lasts / 2), 3 * plenty);
         assert_eq!(room_with(2 * plenty, 2 * lasts), 2 * plenty);
         assert!(room_with(plenty / 2, 3 * lasts) < plenty);
-        assert!(room_with(0, 3 * lasts) < MAX_RESERVE);
+        assert!(room_with(0, 3 * lasts) < DiskSpace::MAX_RESERVE);
     }
 }

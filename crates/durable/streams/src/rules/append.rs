@@ -25,6 +25,9 @@ pub const UNCHECKED: &str = "unchecked-condition";
 /// Header of an appended message of plain bytes whose publisher has stated the originating node. Every appended message has
 /// such a node, so the NATS listener would otherwise take it for a bare payload, which it delivers without headers.
 pub const ORIGIN_STATED: &str = "origin-stated";
+/// Header of a captured message whose node has lost or missed earlier messages of the stream: `NODE/EPOCH/FIRST-LAST`. Some of
+/// these seqs may be of other topics.
+pub const MISSED_BEFORE: &str = "missed-before";
 /// Headers that a stream sets itself.
 pub(crate) const RESERVED_HEADERS: [&str; 3] = [STREAM_VERSION, ORIGIN, APPENDED_AS];
 

@@ -3,7 +3,8 @@
 //! - **Capture.** The home subscribes to the patterns of the stream, and adds each message that is published there. The
 //!   publisher's own node delivers it at once and needs no answer, so it goes on while the home is away. The home then
 //!   resumes, and skips what the log has already: each captured message has the id of the published one.
-//!   A node that was restarted is first asked for the rest of its earlier epochs.
+//!   A node that was restarted is first asked for the rest of its earlier epochs. What a backlog has dropped comes from the
+//!   node's spool for this stream.
 //! - **Publishing.** Appended messages are published on their topics once they are on disk, in the order of the stream.
 //!
 //! The home stores once a second how far it is. After a crash, appended messages of the last second may be published
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bellwether_broker::PublishError;
+use bellwether_broker::{PublishError, Publisher, StorageProblem};
 use bellwether_mesh::on_disk;
 use bellwether_message::{BatchBuilder, Draft, Envelope, Headers, Instance};
 use bellwether_store::{Journal, StreamScan};
@@ -28,6 +29,8 @@ use crate::requests::APPENDED_AS;
 
 /// How often the progress is stored while there is any.
 const STORED_EVERY: Duration = Duration::from_secs(1);
+/// Pause while the disk or another stream is behind with the published messages.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(10);
 /// Pause after an error.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
@@ -74,6 +77,15 @@ async fn store_progress(stream: &Stream, mut journal: Journal) {
         let mut is_stored = false;
         if progress != stored || is_needed {
             let record = progress.clone();
+            // After a crash, messages that count as published are not published again.
+            for instance in [stream.settings().instance, Instance::Events] {
+                stream
+                    .node
+                    .broker
+                    .spools()
+                    .written(instance, 0..=stream.node.broker.head(instance))
+                    .await;
+            }
             let writing = move || {
                 let written = record.write(&mut journal);
                 let written = written.and_then(|()| if is_needed { journal.sync() } else { Ok(()) });
@@ -125,7 +137,7 @@ async fn publish_appended(stream: &Arc<Stream>) {
             }
         };
         for draft in republished(stream, &messages).await {
-            if !publish(stream, Instance::Events, &draft).await {
+            if !publish(stream, Publisher::Patient, Instance::Events, &draft).await {
                 return;
             }
         }
@@ -138,7 +150,7 @@ async fn publish_appended(stream: &Arc<Stream>) {
         for message in appended.iter().skip(together) {
             let mut draft = message.to_draft();
             add_number(message, &mut draft.headers);
-            if !publish(stream, instance, &draft).await {
+            if !publish(stream, Publisher::Appended, instance, &draft).await {
                 return;
             }
             stream.bridge.set_published(message.seq());
@@ -177,14 +189,14 @@ fn publish_together(
     seqs.count()
 }
 
-/// Publishes a message, as soon as the disk takes it. Returns false if the node is stopping.
-async fn publish(stream: &Stream, instance: Instance, draft: &Draft) -> bool {
+/// Publishes a message, as soon as the disk and the spools take it. Returns false if the node is stopping.
+async fn publish(stream: &Stream, publisher: Publisher, instance: Instance, draft: &Draft) -> bool {
     loop {
         let published = {
             // The lock is held until the seq is noted. The stream's own subscription may receive the message at
             // once, and has to recognise it so as not to capture it.
             let mut own = stream.bridge.published.lock();
-            let published = stream.node.broker.publish(instance, draft);
+            let published = stream.node.broker.publish_as(publisher, instance, draft);
             // Only the seqs of appended messages are noted. Republished messages do not come back to the stream's
             // subscription, so their seqs would stay in the list.
             if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {
@@ -195,7 +207,8 @@ async fn publish(stream: &Stream, instance: Instance, draft: &Draft) -> bool {
         match published {
             Ok(_) => return true,
             Err(PublishError::Closed) => return false,
-            Err(PublishError::Storage(_)) => sleep(PAUSE).await,
+            Err(PublishError::Storage(StorageProblem::Behind)) => sleep(CATCH_UP_PAUSE).await,
+            Err(PublishError::Storage(_) | PublishError::SpoolFull { .. }) => sleep(PAUSE).await,
             Err(err) => {
                 tracing::warn!(stream = %stream.name(), topic = %draft.topic, %err, "an appended message cannot be published on its topic");
                 return true;

@@ -5,19 +5,51 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bellwether_broker::{Delivery, GapCause, SubscribeError};
+use bellwether_broker::{Consumer, Delivery, Gap, GapCause, SubscribeError};
 use bellwether_mesh::{CompleteSubscription, Received, ReplayFrom, on_disk, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, NodeId, Pattern, Timestamp};
+use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, MessageId, NodeId, Pattern, Timestamp};
 use tokio::time::sleep;
 
 use super::bridging::PAUSE;
 use crate::log::{Answered, Phase, StoredPosition, Stream, Waiting};
-use crate::requests::{APPENDED_AS, Append, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
+use crate::requests::{APPENDED_AS, Append, MISSED_BEFORE, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
 use crate::rules::{Expect, KEY_WINDOW, StreamName};
 
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
+
+/// For each node, the seqs that it has lost or missed for this stream. Its next message tells the readers.
+#[derive(Debug, Default)]
+struct Missed {
+    open: BTreeMap<NodeId, String>,
+    /// The messages of the present batch that follow such seqs, by their ids.
+    told: Vec<(MessageId, String)>,
+}
+
+impl Missed {
+    fn on_gap(&mut self, gap: &Gap) {
+        let Gap {
+            source, first, last, ..
+        } = gap;
+        let seqs = format!("{}/{}/{first}-{last}", source.node, source.epoch);
+        // Of several gaps in a row, the first says from where on messages are missing.
+        self.open.entry(source.node.clone()).or_insert(seqs);
+    }
+
+    /// The header for a message that is added to the stream.
+    fn before(&mut self, message: &Envelope) -> Option<String> {
+        let index = self.told.iter().position(|(id, _)| *id == message.id())?;
+        Some(self.told.swap_remove(index).1)
+    }
+
+    fn on_message(&mut self, message: &Envelope) {
+        if !self.open.is_empty() && appended_as(message).is_none() {
+            let seqs = self.open.remove(&message.source().node);
+            self.told.extend(seqs.map(|seqs| (message.id(), seqs)));
+        }
+    }
+}
 
 /// Adds the messages that are published on the topics of the stream.
 pub(super) async fn capture(stream: &Arc<Stream>) {
@@ -27,6 +59,7 @@ pub(super) async fn capture(stream: &Arc<Stream>) {
     // After a change of the patterns, this holds the former patterns and the time of the change, until the new
     // subscription is live. Messages that were published on the added topics before that time are not captured.
     let mut earlier: Option<(Vec<Pattern>, Timestamp)> = None;
+    let mut missed = Missed::default();
     loop {
         let (progress, log) = (stream.bridge.progress(), stream.log.clone());
         let has_position = progress.has_position();
@@ -47,12 +80,14 @@ pub(super) async fn capture(stream: &Arc<Stream>) {
         };
         tracing::debug!(stream = %stream.name(), ?from, "a stream reads its topics");
         let patterns = stream.settings().patterns.clone();
+        let id = stream.copying.definition.borrow().id;
+        let from_spools = Consumer::stream(stream.name().as_str(), id).request();
         let subscribed = subscribe(
             &node.broker,
             node.mesh.as_ref(),
             &node.supervisor,
             instance,
-            patterns.clone(),
+            patterns.iter().cloned().chain([from_spools]).collect(),
             None,
             from.clone(),
         );
@@ -74,7 +109,7 @@ pub(super) async fn capture(stream: &Arc<Stream>) {
         note_position(stream, &subscription);
         stream.bridge.has_subscribed.store(true, Ordering::Relaxed);
         stream.bridge.is_needed.notify_one();
-        if !read_topics(stream, subscription, &patterns, &mut earlier).await {
+        if !read_topics(stream, subscription, &patterns, &mut earlier, &mut missed).await {
             return;
         }
         if stream.settings().patterns != patterns && earlier.is_none() {
@@ -109,6 +144,7 @@ async fn read_topics(
     mut subscription: CompleteSubscription,
     patterns: &[Pattern],
     earlier: &mut Option<(Vec<Pattern>, Timestamp)>,
+    missed: &mut Missed,
 ) -> bool {
     let mut changes = stream.bridge.settings.subscribe();
     let mut state = stream.bridge.state.subscribe();
@@ -142,20 +178,28 @@ async fn read_topics(
                         let is_new = changed_at.since(message.timestamp()) <= CLOCKS_DIFFER;
                         is_new || patterns.iter().any(|pattern| pattern.receives(message.topic()))
                     });
-                    messages.extend(is_wanted.then_some(message));
+                    if is_wanted {
+                        missed.on_message(&message);
+                        messages.push(message);
+                    }
                 }
                 // The count of a gap may include messages on other topics, and appended messages, which the stream has.
                 Delivery::Gap(gap) if matches!(gap.cause, GapCause::Unreachable | GapCause::Restarted) => {
-                    tracing::warn!(
+                    tracing::info!(
                         stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
-                        "a stream has not read the last messages of a node: if any belong in it, they follow if that node has \
-                         kept them, as it does at a clean stop"
+                        "a stream has not read the last messages of a node: if any belong in it, they follow when that node answers"
                     );
                 }
-                Delivery::Gap(gap) => tracing::warn!(
-                    stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
-                    "messages were lost before a stream read them: those that were published on its topics are not in it"
-                ),
+                Delivery::Gap(gap) => {
+                    // The gaps of a spool have this cause. Other gaps may be of other topics only.
+                    if gap.cause == GapCause::Storage {
+                        missed.on_gap(&gap);
+                    }
+                    tracing::warn!(
+                        stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
+                        "messages were lost before a stream read them: those that were published on its topics are not in it"
+                    );
+                }
                 Delivery::Live(live) if live.incomplete.is_empty() => (has_caught_up, *earlier) = (true, None),
                 _ => {}
             }
@@ -164,7 +208,7 @@ async fn read_topics(
             note_position(stream, &subscription);
             stream.bridge.is_needed.notify_one();
         }
-        if !add_captured(stream, &messages).await {
+        if !add_captured(stream, &messages, missed).await {
             return false;
         }
         if has_caught_up {
@@ -175,7 +219,7 @@ async fn read_topics(
 }
 
 /// Adds published messages to the stream, and waits until they are on disk. Returns false if the stream has ended.
-async fn add_captured(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
+async fn add_captured(stream: &Arc<Stream>, messages: &[Envelope], missed: &mut Missed) -> bool {
     let settings = stream.settings();
     let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
     // Whether this bridge has itself published a message is checked first: that needs no headers, and in most
@@ -198,7 +242,7 @@ async fn add_captured(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
     );
     let in_time = others.filter(|message| from.is_none_or(|from| message.timestamp() >= from));
     let published = in_time.map(|message| {
-        let mut append = captured(message);
+        let mut append = captured(message, missed.before(message).as_deref());
         // Messages that the nodes have retained arrive within seconds, even if days lay between two with the same
         // idempotency key. Old messages lose their key, or the second would be dropped as a duplicate.
         append
@@ -206,7 +250,9 @@ async fn add_captured(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
             .take_if(|_| from.is_some() && created_at.since(message.timestamp()) > KEY_WINDOW);
         append
     });
-    add_all(stream, published.collect()).await
+    let published = published.collect();
+    missed.told.clear();
+    add_all(stream, published).await
 }
 
 /// Whether a home has published a message because it was appended: to this stream, or to one that had the topic on the
@@ -245,7 +291,7 @@ pub(super) async fn add_from_other_stream(stream: &Arc<Stream>, messages: &[Enve
     // The messages of one append have the same key.
     let appends = messages
         .iter()
-        .map(captured)
+        .map(|message| captured(message, None))
         .map(|append| Append { key: None, ..append });
     add_all(stream, appends.collect()).await
 }
@@ -334,17 +380,19 @@ fn appended_as(message: &Envelope) -> Option<(StreamName, u64)> {
     Some((StreamName::new(name).ok()?, number.parse().ok()?))
 }
 
-/// A published message, as it is added to a stream.
-fn captured(message: &Envelope) -> Append {
+/// A published message, as it is added to a stream. `missed` are the seqs that its node has lost before it.
+fn captured(message: &Envelope, missed: Option<&str>) -> Append {
     let mut draft = message.to_draft();
     let origin = message.source().node.clone();
     draft.originating_node.get_or_insert(origin);
     let key = draft.headers.view().idempotency_key().map(str::to_owned);
     let id = message.id().to_string();
-    let marks = ORIGIN.len() + id.len() + STREAM_VERSION.len() + 28;
+    let of_missed = missed.map_or(0, |missed| MISSED_BEFORE.len() + missed.len() + 4);
+    let marks = ORIGIN.len() + id.len() + STREAM_VERSION.len() + 28 + of_missed;
     let is_reserved = |name: &str| {
         RESERVED_HEADERS
             .iter()
+            .chain([&MISSED_BEFORE])
             .any(|reserved| name.eq_ignore_ascii_case(reserved))
     };
     let given = draft.headers.view();
@@ -360,6 +408,9 @@ fn captured(message: &Envelope) -> Append {
     }
     // The header fits: other headers were left out above if necessary.
     draft.headers.push(ORIGIN, &id).unwrap_or_default();
+    if let Some(missed) = missed {
+        draft.headers.push(MISSED_BEFORE, missed).unwrap_or_default();
+    }
     Append {
         key,
         published_at: Some(message.timestamp()),

@@ -1,11 +1,8 @@
-//! The groups of a node on disk: their definitions, and the progress of those whose messages are on disk too. Of
-//! instances in memory, it has the [number](super::tally) of the waiting messages, the [dead letters](super::letters),
-//! and the messages that were [kept](super::kept) at a stop.
+//! The groups of a node on disk: their definitions, their progress, and the [dead letters](super::letters) of instances in
+//! memory.
 //!
 //! One thread writes changes, a moment after they were made; on a disk that never blocks, a task does. Only a confirmed
 //! acknowledgement on a stream with elections waits for that: jobs whose progress a crash has lost are done again.
-
-mod stopping;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,10 +12,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{io, mem};
 
-use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{on_disk, on_thread};
-use bellwether_message::{Envelope, Instance};
+use bellwether_message::Envelope;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, ListedDisk};
 use tokio::sync::Notify;
@@ -27,9 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::LOG_TARGET;
 use super::group::Group;
 use super::groups::{Groups, Inner};
-use super::kept::Kept;
 use super::letters::StoredLetters;
-use super::tally::{Counts, Noted, Tally};
+use super::saved::Saved;
 use crate::rules::GroupName;
 use crate::rules::definitions::Definition;
 use crate::rules::letters::Letters;
@@ -39,8 +34,9 @@ use crate::rules::record::Record;
 const COLLECT_FOR: Duration = Duration::from_millis(2);
 /// Interval at which writes are synced, and a write that has failed is tried again.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// Shortest pause between two counts of the messages that wait in memory.
-const TALLY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Numbers of messages, for the groups that have any.
+type Counts = BTreeMap<GroupName, u64>;
 
 /// The folder of a node's groups.
 #[derive(Debug)]
@@ -48,15 +44,13 @@ pub(super) struct Disk {
     files: Arc<dyn bellwether_store::Disk>,
     folder: StateFolder,
     journals: Mutex<Journals>,
-    pub(super) kept: Kept,
+    /// Empty once the groups of the disk have started.
+    pub(super) saved: Mutex<Saved>,
     pub(super) letters: StoredLetters,
     /// Dead letters that had no space, and that their groups have not counted yet.
     dropped_letters: Mutex<Counts>,
-    /// The messages that waited in memory when the previous epoch ended.
+    /// The jobs that an earlier release has lost in a crash.
     pub(super) lost: Counts,
-    /// Whether a group has got its first waiting message in memory, and whether other numbers may have changed.
-    has_first_waiting: AtomicBool,
-    needs_tally: AtomicBool,
     /// Whether something has changed that is not written.
     has_changes: AtomicBool,
     /// Groups that have changed, each listed once until it is written.
@@ -80,10 +74,6 @@ struct Journals {
     /// The groups that a restart would find, each with the number of the change by which it has begun.
     defined: BTreeMap<GroupName, u64>,
     states: BTreeMap<GroupName, Journal>,
-    tally: Tally,
-    tallied_at: Instant,
-    /// Once the waiting messages are kept for the next start: the number of those that could not be.
-    lost_at_stop: Option<u64>,
     has_failed: bool,
     /// Whether something was written since the last sync.
     needs_sync: bool,
@@ -109,11 +99,7 @@ impl Journals {
 
 impl Disk {
     /// Reads the definitions in a folder, if there is one.
-    pub(super) fn open(
-        files: Arc<dyn bellwether_store::Disk>,
-        folder: StateFolder,
-        broker: &Broker,
-    ) -> (Self, Vec<Definition>) {
+    pub(super) fn open(files: Arc<dyn bellwether_store::Disk>, folder: StateFolder) -> (Self, Vec<Definition>) {
         let files: Arc<dyn bellwether_store::Disk> = Arc::new(ListedDisk::new(files));
         let (journal, definitions) = match open_definitions(&files, &folder) {
             Ok((journal, definitions)) => (Some(journal), definitions),
@@ -123,24 +109,19 @@ impl Disk {
             }
         };
         let waiting = StateFolder::waiting(&folder.path);
-        let (tally, noted) = Tally::open(files.clone(), waiting.clone());
-        let lost = noted.filter(|noted| !broker.has_continued(noted.epoch));
+        let (mut saved, lost) = Saved::open(&files, &waiting);
+        saved.is_needed = journal.is_none();
         let this = Self {
-            kept: Kept::open(files.clone(), waiting.clone(), broker.source().epoch),
+            saved: Mutex::new(saved),
             letters: StoredLetters::open(files.clone(), waiting),
             dropped_letters: Mutex::default(),
-            lost: lost.map(|noted| noted.waiting).unwrap_or_default(),
-            has_first_waiting: AtomicBool::new(false),
-            needs_tally: AtomicBool::new(false),
+            lost,
             files,
             folder,
             journals: Mutex::new(Journals {
                 definitions: journal,
                 defined: BTreeMap::new(),
                 states: BTreeMap::new(),
-                tally,
-                tallied_at: Instant::now(),
-                lost_at_stop: None,
                 has_failed: false,
                 needs_sync: false,
             }),
@@ -154,11 +135,6 @@ impl Disk {
         };
         this.journals.lock().on_defined(&definitions);
         (this, definitions)
-    }
-
-    /// Whether the previous epoch has left nothing of instances in memory that is to be deleted.
-    pub(super) fn is_empty(&self) -> bool {
-        self.lost.is_empty() && self.kept.ends().is_empty()
     }
 
     /// Reads the state of a group.
@@ -180,7 +156,6 @@ impl Disk {
         self.groups.get_or_init(|| Arc::downgrade(&groups.0));
         self.checks_all.store(true, Ordering::Release);
         self.has_changes.store(true, Ordering::Release);
-        self.needs_tally.store(true, Ordering::Release);
         if !self.may_block() {
             return self.wake.notify_one();
         }
@@ -202,16 +177,6 @@ impl Disk {
     pub(super) fn on_change(&self, group: &GroupName) {
         self.changed.lock().push(group.clone());
         self.set(&self.has_changes);
-    }
-
-    /// Makes the thread note at once that messages wait in memory.
-    pub(super) fn on_first_waiting(&self) {
-        self.set(&self.has_first_waiting);
-    }
-
-    /// Makes the thread count the messages that wait in memory, soon.
-    pub(super) fn on_waiting(&self) {
-        self.set(&self.needs_tally);
     }
 
     /// Changes the dead letters, and makes the thread write them.
@@ -282,11 +247,8 @@ impl Disk {
                 return;
             }
             thread::park_timeout(pause);
-            // Wait a moment for more changes, to write them together. Only a group's first waiting message in memory is
-            // noted at once.
-            if !self.has_first_waiting.load(Ordering::Acquire) {
-                thread::park_timeout(COLLECT_FOR);
-            }
+            // Wait a moment for more changes, to write them together.
+            thread::park_timeout(COLLECT_FOR);
         }
     }
 
@@ -297,64 +259,24 @@ impl Disk {
             let pause = self.step(groups, &mut synced_at, false);
             // Whether the pause is over or the task was woken does not matter: `step` checks what there is to do.
             let _ = timeout(pause, self.wake.notified()).await;
-            if !self.has_first_waiting.load(Ordering::Acquire) {
-                sleep(COLLECT_FOR).await;
-            }
+            sleep(COLLECT_FOR).await;
         }
     }
 
     /// Writes the changes, and syncs them if that is due. Returns the longest pause before the next step.
     fn step(&self, groups: &Groups, synced_at: &mut Instant, is_last: bool) -> Duration {
         let mut journals = self.journals.lock();
-        // The tally comes first: if the node crashes before it is written, the next start cannot report the messages
-        // that were lost from memory.
-        let tallied = self.write_tally(&mut journals, groups);
-        if self.has_changes.swap(false, Ordering::AcqRel) || journals.has_failed || tallied.is_err() {
-            self.write(&mut journals, groups, tallied);
+        if self.has_changes.swap(false, Ordering::AcqRel) || journals.has_failed {
+            self.write(&mut journals, groups);
         }
         if journals.needs_sync && (is_last || synced_at.elapsed() >= SYNC_INTERVAL) {
             self.sync(&mut journals);
             *synced_at = Instant::now();
         }
-        if self.needs_tally.load(Ordering::Acquire) {
-            return TALLY_INTERVAL;
-        }
         match journals.needs_sync || journals.has_failed {
             true => SYNC_INTERVAL,
             false => Duration::MAX,
         }
-    }
-
-    fn write_tally(&self, journals: &mut Journals, groups: &Groups) -> io::Result<()> {
-        let is_due = journals.tallied_at.elapsed() >= TALLY_INTERVAL;
-        let counts = is_due && self.needs_tally.swap(false, Ordering::AcqRel);
-        if !(self.has_first_waiting.swap(false, Ordering::AcqRel) || counts || journals.has_failed) {
-            return Ok(());
-        }
-        if journals.lost_at_stop.is_some() {
-            return Ok(());
-        }
-        if counts {
-            journals.tallied_at = Instant::now();
-        }
-        let all = groups.all().into_iter();
-        let all = all.map(|group| (group.name.clone(), group.tallied(counts)));
-        journals.needs_sync = true;
-        journals.tally.write(Noted {
-            epoch: groups.broker().source().epoch,
-            waiting: all.filter(|(_, messages)| *messages > 0).collect(),
-        })
-    }
-
-    /// Deletes the kept messages of an instance. Its groups need no progress on disk then.
-    fn delete_kept(&self, instance: Instance, groups: &Groups) -> io::Result<()> {
-        self.kept.delete(instance)?;
-        groups
-            .of_instance(instance)
-            .iter()
-            .for_each(|group| group.forget_on_disk());
-        self.checks_all.store(true, Ordering::Release);
-        Ok(())
     }
 
     fn write_letters(&self, groups: &Groups) -> io::Result<()> {
@@ -368,20 +290,12 @@ impl Disk {
         self.letters.store()
     }
 
-    /// Writes everything but the tally, whose result is `tallied`.
-    fn write(&self, journals: &mut Journals, groups: &Groups, tallied: io::Result<()>) {
+    fn write(&self, journals: &mut Journals, groups: &Groups) {
         journals.needs_sync = true;
         // Before the definitions are written: a group that is deleted after that needs another check.
         let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
-        let mut written = tallied.and(self.write_definitions(journals, groups));
+        let mut written = self.write_definitions(journals, groups);
         written = written.and(self.write_letters(groups));
-        // Delete the kept messages that no group needs any more, unless the node stops and replaces them.
-        let are_replaced = self.stops.load(Ordering::Acquire) || journals.lost_at_stop.is_some();
-        for (instance, last) in self.kept.ends().into_iter().filter(|_| !are_replaced) {
-            if !groups.of_instance(instance).iter().any(|group| group.needs(last)) {
-                written = written.and(self.delete_kept(instance, groups));
-            }
-        }
         let changed = mem::take(&mut *self.changed.lock());
         let checks_all = checks_all || self.checks_all.load(Ordering::Acquire);
         let listed = match checks_all {
@@ -489,43 +403,33 @@ impl Disk {
     fn sync(&self, journals: &mut Journals) {
         journals.needs_sync = false;
         let Journals {
-            definitions,
-            states,
-            tally,
-            ..
+            definitions, states, ..
         } = &mut *journals;
         let synced = definitions
             .iter_mut()
             .chain(states.values_mut())
             .try_for_each(Journal::sync);
-        let synced = synced.and(tally.sync());
         if let Err(err) = synced {
             tracing::error!(target: LOG_TARGET, folder = %self.folder.path.display(), %err, "cannot store work groups: after a restart, messages may be worked on again");
             journals.has_failed = true;
         }
     }
 
-    /// Writes the rest, and ends the thread. Returns the number of waiting messages that could not be kept.
-    pub(super) async fn close(&self, groups: &Groups, keeps_waiting: bool) -> u64 {
+    /// Writes the rest, and ends the thread.
+    pub(super) async fn close(&self, groups: &Groups) {
         if self.stops.swap(true, Ordering::AcqRel) {
-            return 0;
+            return;
         }
         let thread = self.thread.lock().take();
         let groups = groups.clone();
         let is_in_use = thread.is_some();
-        let closing = move || {
-            match thread {
-                Some(thread) => {
-                    thread.thread().unpark();
-                    // A panic was printed when it happened.
-                    let _ = thread.join();
-                }
-                None => drop(groups.disk().step(&groups, &mut Instant::now(), true)),
+        let closing = move || match thread {
+            Some(thread) => {
+                thread.thread().unpark();
+                // A panic was printed when it happened.
+                let _ = thread.join();
             }
-            match keeps_waiting {
-                true => groups.disk().keep_waiting(&groups),
-                false => 0,
-            }
+            None => drop(groups.disk().step(&groups, &mut Instant::now(), true)),
         };
         match self.may_block() {
             true if is_in_use => on_thread(closing).await,

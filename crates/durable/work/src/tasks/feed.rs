@@ -1,14 +1,13 @@
-//! Reads this node's messages of an instance, over all epochs: from memory, and older ones from disk, or from those
-//! that were [kept](super::kept) when the node stopped.
+//! Reads this node's messages of an instance, over all epochs: from memory, and older ones from the group's spool, or
+//! from the files of the instance.
 
 use std::io;
 
-use bellwether_broker::{Broker, Stored, StoredFeed};
+use bellwether_broker::{Broker, Spool, SpoolContent, SpoolPart, Stored, StoredFeed};
 use bellwether_mesh::{READ_AGAIN_AFTER, on_thread};
 use bellwether_message::{Envelope, Epoch, Instance, Place, Timestamp};
 use tokio::time::sleep;
 
-use super::kept::KeptMessages;
 use crate::rules::dispatcher::LARGEST_READ_BYTES;
 
 /// Maximum number of messages read from memory at once.
@@ -27,8 +26,8 @@ pub(super) struct OwnFeeds {
     next: Place,
     /// The feed on disk, as long as it is read from there.
     stored: Option<Box<dyn StoredFeed>>,
-    /// The kept messages, until they are read. Of their epochs, nothing else is read.
-    kept: Option<KeptMessages>,
+    /// The spool of the group. Without one, all messages of the instance are read.
+    spool: Option<Spool>,
 }
 
 /// The next part of a feed.
@@ -41,7 +40,13 @@ pub(crate) enum Part {
         first: u64,
         last: u64,
     },
-    /// Messages that were not kept, because no group waited for them.
+    /// The messages that the group's spool has between two places.
+    Spooled {
+        first: Place,
+        messages: Vec<Envelope>,
+        last: u64,
+    },
+    /// Messages that the group's spool does not have: they are done, on other topics, or counted as missed.
     Passed {
         first: Place,
         last: u64,
@@ -54,20 +59,30 @@ pub(crate) enum Part {
     },
 }
 
+impl Part {
+    /// The messages that were read.
+    pub(super) fn messages(&self) -> &[Envelope] {
+        match self {
+            Self::Messages(messages) | Self::Spooled { messages, .. } | Self::Stream { messages, .. } => messages,
+            Self::Deleted { .. } | Self::Passed { .. } => &[],
+        }
+    }
+}
+
 impl OwnFeeds {
-    pub(super) fn new(broker: Broker, instance: Instance, kept: Option<KeptMessages>, next: Place) -> Self {
+    pub(super) fn new(broker: Broker, instance: Instance, spool: Option<Spool>, next: Place) -> Self {
         Self {
             broker,
             instance,
             next,
             stored: None,
-            kept,
+            spool,
         }
     }
 
     /// Another reader of the same messages, which begins at the same place.
     pub(super) fn again(&self) -> Self {
-        Self::new(self.broker.clone(), self.instance, self.kept.clone(), self.next)
+        Self::new(self.broker.clone(), self.instance, self.spool.clone(), self.next)
     }
 
     /// The next place that is read.
@@ -105,10 +120,11 @@ impl OwnFeeds {
             return (self, Ok(Vec::new()));
         }
         if let Ok(read) = self.read_recent(max) {
-            self.kept = None;
             return (self, Ok(read.into_iter().collect()));
         }
-        if self.broker.store(self.instance).is_none_or(|store| !store.may_block()) {
+        let store_may_block = self.broker.store(self.instance).is_some_and(|store| store.may_block());
+        let spool_may_block = self.spool.as_ref().is_some_and(Spool::may_block) && self.next_spooled().is_some();
+        if !store_may_block && !spool_may_block {
             let read = self.read_parts(max);
             return (self, read);
         }
@@ -121,13 +137,7 @@ impl OwnFeeds {
 
     /// Moves to a place before which nothing was published at this time or later. Waits while the disk cannot be read.
     pub(super) async fn seek(mut self, time: Timestamp) -> Self {
-        // The store cannot search the messages that were kept at the last stop. If there are any, stay at this place.
-        let Some(store) = self
-            .broker
-            .store(self.instance)
-            .filter(|_| self.kept.is_none())
-            .cloned()
-        else {
+        let Some(store) = self.broker.store(self.instance).cloned() else {
             return self;
         };
         let from = self.next.epoch;
@@ -148,7 +158,9 @@ impl OwnFeeds {
             let kept = self.broker.backlog_extent(self.instance);
             (self.broker.source().epoch, kept.oldest)
         });
-        self.skip_to(Place { epoch, seq });
+        // The spool cannot be searched. The group leaves out its older messages.
+        let found = Place { epoch, seq };
+        self.skip_to(self.next_spooled().map_or(found, |spooled| spooled.min(found)));
         self
     }
 
@@ -169,7 +181,14 @@ impl OwnFeeds {
                 return Err(kept.oldest);
             }
         }
-        let max = max.min(READ_MESSAGES);
+        let mut max = max.min(READ_MESSAGES);
+        // What the spool has missed is counted as lost, whether or not the backlog still has it.
+        if let Some(missed) = self.spool.as_ref().and_then(|spool| spool.first_missed_from(self.next)) {
+            match missed.seq - self.next.seq {
+                0 => return Err(self.next.seq),
+                before => max = max.min(usize::try_from(before).unwrap_or(usize::MAX)),
+            }
+        }
         let kept = self.broker.read_feed(self.instance, self.next.seq, max, &mut messages);
         if kept.oldest > self.next.seq {
             return Err(kept.oldest);
@@ -191,16 +210,14 @@ impl OwnFeeds {
 
     /// Reads parts until they have `max` messages, [`STORED_MESSAGES`] or [`STORED_BYTES`]. On disk, a part has some
     /// 16 KiB, which are read in less time than it takes to change to another thread and back.
-    pub(super) fn read_parts(&mut self, max: usize) -> io::Result<Vec<Part>> {
+    fn read_parts(&mut self, max: usize) -> io::Result<Vec<Part>> {
         let max = max.min(STORED_MESSAGES);
         let (mut parts, mut messages, mut bytes) = (Vec::new(), 0, 0);
         while messages < max && bytes < STORED_BYTES {
             match self.read_any(max - messages) {
                 Ok(Some(part)) => {
-                    if let Part::Messages(envelopes) = &part {
-                        messages += envelopes.len();
-                        bytes += envelopes.iter().map(Envelope::cost).sum::<usize>();
-                    }
+                    messages += part.messages().len();
+                    bytes += part.messages().iter().map(Envelope::cost).sum::<usize>();
                     parts.push(part);
                 }
                 Err(err) if parts.is_empty() => return Err(err),
@@ -217,19 +234,32 @@ impl OwnFeeds {
                 Ok(read) => return Ok(read),
                 Err(oldest) => oldest,
             };
-            if let Some(part) = self.read_kept(max) {
-                return Ok(Some(part));
+            let spooled = self.next_spooled();
+            if spooled == Some(self.next) {
+                match self.read_spooled(max, oldest)? {
+                    Some(part) => return Ok(Some(part)),
+                    None => continue,
+                }
             }
             let was_open = self.stored.is_some();
-            if let Some(part) = self.read_stored()? {
+            if let Some(part) = self.read_stored(spooled)? {
                 return Ok(Some(part));
             }
             let present = self.broker.source().epoch;
-            match self.stored.take() {
+            let is_past = self.next.epoch < present;
+            let in_epoch = spooled.filter(|spooled| spooled.epoch == self.next.epoch);
+            match (self.stored.take(), in_epoch) {
                 // The file may have grown since the reader was opened. The next round opens a new reader.
-                Some(_) if self.next.epoch == present && was_open => {}
-                Some(_) if self.next.epoch < present => self.next = Place::after_epoch(self.next.epoch),
-                _ if self.next.epoch < present => self.next = Place::of_epoch(present),
+                (Some(_), _) if !is_past && was_open => {}
+                (_, Some(spooled)) if is_past => return Ok(Some(self.passed(spooled.seq - 1))),
+                (Some(_), _) if is_past => self.next = Place::after_epoch(self.next.epoch),
+                _ if is_past => self.next = Place::of_epoch(spooled.map_or(present, |spooled| spooled.epoch)),
+                _ if self.spool.as_ref().is_some_and(Spool::takes_messages) => {
+                    let next = in_epoch.map_or(oldest, |spooled| spooled.seq.min(oldest));
+                    if next > self.next.seq {
+                        return Ok(Some(self.passed(next - 1)));
+                    }
+                }
                 // The next message is neither in memory nor on disk, so it was deleted. It cannot be on its way to the
                 // disk: with a store, a message leaves the memory only once it is written.
                 _ => return Ok(Some(self.deleted(oldest - 1))),
@@ -237,39 +267,40 @@ impl OwnFeeds {
         }
     }
 
-    /// Reads kept messages, if they are the next ones. Moves on at the end of their epoch.
-    fn read_kept(&mut self, max: usize) -> Option<Part> {
-        let kept = self.kept.as_ref().filter(|_| self.stored.is_none())?;
-        let (before, rest) = kept.split_at(kept.partition_point(|message| Place::of(message) < self.next));
-        let first = rest.first().map(Place::of);
-        if first.is_none_or(|first| first.epoch > self.next.epoch) {
-            if before.last().is_some_and(|last| last.source().epoch == self.next.epoch) {
-                self.next = Place::after_epoch(self.next.epoch);
-            }
-            let store = self.broker.store(self.instance);
-            let stored = store.and_then(|store| store.open(self.next.epoch, self.next.seq));
-            let first = first.filter(|first| stored.is_none_or(|feed| feed.source().epoch >= first.epoch))?;
-            self.next = Place::of_epoch(first.epoch);
-        }
-        let (next, first) = (self.next, first?);
-        if first > next {
-            self.next = first;
-            let last = first.seq - 1;
-            return Some(Part::Passed { first: next, last });
-        }
-        let run = (next.seq..).zip(rest).take(max.min(READ_MESSAGES));
-        let run = run.take_while(|(seq, message)| Place::of(message) == Place { seq: *seq, ..next });
-        let messages: Vec<Envelope> = run.map(|(_, message)| message.clone()).collect();
-        self.next.seq += messages.len() as u64;
-        Some(Part::Messages(messages))
+    /// The next place for which the spool accounts.
+    fn next_spooled(&self) -> Option<Place> {
+        self.spool.as_ref()?.first_from(self.next)
     }
 
-    /// Reads from disk. `None` if there is nothing more in this epoch; without [`stored`](Self::stored) also in later
+    /// Reads from the spool. `oldest` is the first seq of the backlog. `None` if the next messages are done meanwhile.
+    fn read_spooled(&mut self, max: usize, oldest: u64) -> io::Result<Option<Part>> {
+        self.stored = None;
+        let read = self
+            .spool
+            .as_ref()
+            .map_or(Ok(None), |spool| spool.read(self.next, max))?;
+        let Some(SpoolPart { first, last, content }) = read.filter(|part| part.first == self.next) else {
+            return Ok(None);
+        };
+        Ok(Some(match content {
+            SpoolContent::Messages(messages) => {
+                self.next.seq = last + 1;
+                Part::Spooled { first, messages, last }
+            }
+            SpoolContent::Missed => self.passed(last),
+            SpoolContent::Lost if first.epoch < self.broker.source().epoch => self.deleted(last),
+            SpoolContent::Lost => self.deleted(last.min(oldest - 1).max(first.seq)),
+        }))
+    }
+
+    /// Reads from the files of the instance, not beyond the place that is `spooled`. `None` if there is nothing more in this epoch; without [`stored`](Self::stored) also in later
     /// ones.
-    fn read_stored(&mut self) -> io::Result<Option<Part>> {
+    fn read_stored(&mut self, spooled: Option<Place>) -> io::Result<Option<Part>> {
         if self.stored.is_none() {
             let store = self.broker.store(self.instance);
-            let Some(feed) = store.and_then(|store| store.open(self.next.epoch, self.next.seq)) else {
+            let opened = store.and_then(|store| store.open(self.next.epoch, self.next.seq));
+            let comes_first = |epoch| spooled.is_none_or(|spooled| Place::of_epoch(epoch) < spooled);
+            let Some(feed) = opened.filter(|feed| comes_first(feed.source().epoch)) else {
                 return Ok(None);
             };
             let epoch = feed.source().epoch;
@@ -284,8 +315,17 @@ impl OwnFeeds {
                 self.next.seq = batch.last_seq() + 1;
                 Part::Messages(batch.envelopes().collect())
             }
-            Stored::Missing { last, .. } => self.deleted(last),
+            Stored::Missing { last, .. } => {
+                let in_epoch = spooled.filter(|spooled| spooled.epoch == self.next.epoch);
+                self.deleted(in_epoch.map_or(last, |spooled| last.min(spooled.seq - 1)))
+            }
         }))
+    }
+
+    fn passed(&mut self, last: u64) -> Part {
+        let first = self.next;
+        self.next.seq = last + 1;
+        Part::Passed { first, last }
     }
 
     fn deleted(&mut self, last: u64) -> Part {

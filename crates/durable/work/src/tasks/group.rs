@@ -1,9 +1,10 @@
 //! One group on this node: hands out this node's messages, and has the local workers.
 
+mod burying;
 mod confirming;
-mod in_memory;
 mod queue;
 mod reading;
+mod spooling;
 mod takers;
 mod workers;
 
@@ -12,7 +13,7 @@ use std::sync::{Arc, MutexGuard, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_broker::{Broker, Reservation, TopicWatch};
+use bellwether_broker::{Broker, Consumer, Reservation, Spool, TopicWatch};
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
 use bellwether_streams::{NodeStreams, StreamFeed, StreamId, StreamWatch};
@@ -23,6 +24,7 @@ pub(super) use self::confirming::CONFIRM;
 use self::confirming::Confirming;
 use self::reading::Rest;
 pub(super) use self::reading::Task;
+pub(super) use self::spooling::Releases;
 use self::takers::TakerLink;
 pub(super) use self::takers::ToTaker;
 use super::disk::Disk;
@@ -49,7 +51,9 @@ pub(crate) struct Group {
     started: Instant,
     /// Wakes the group's task for messages that match the patterns in force, and knows where they are.
     pub(super) watch: TopicWatch,
-    /// Locked before the watch.
+    /// `None` if it works on a stream.
+    spool: Option<Spool>,
+    /// Locked before the watch and the spool.
     state: Mutex<State>,
     /// Wakes the group's task.
     pub(super) wake: Notify,
@@ -69,6 +73,7 @@ pub(super) struct Surroundings {
     /// Notified when a group is added or removed, gets its first worker or loses its last.
     pub(super) changes: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<Disk>,
+    pub(super) releases: Arc<Releases>,
     pub(super) streams: Arc<NodeStreams>,
     pub(super) steps: Arc<dyn Steps>,
     pub(super) select: fn(&GroupSettings) -> Selection,
@@ -84,7 +89,7 @@ impl Surroundings {
 pub(super) struct State {
     pub(super) dispatcher: Dispatcher,
     memory: Reservation,
-    /// Whether its messages are on disk, in a stream or in their instance.
+    /// Whether its messages are on disk, in a stream, in their instance or in its spool.
     has_stored_messages: bool,
     pub(super) pool: Pool,
     /// The place from which the group's task has to read, and whether finished messages stay finished.
@@ -106,9 +111,8 @@ pub(super) struct State {
     pub(super) has_had_worker: bool,
     /// Whether its progress is stored.
     pub(super) is_on_disk: bool,
-    /// Number of its open messages that are only in memory, as last counted; and whether that may have changed since.
-    tallied: u64,
-    needs_tally: bool,
+    /// Whether its spool is about to be released.
+    is_to_release: bool,
     /// The term of its stream in which this node hands out the jobs; `None` if it is not the home.
     pub(super) term: Option<u64>,
     /// The progress with which this node ceased to be the home of the stream. It may be the only record of a confirmed
@@ -161,12 +165,17 @@ impl Group {
     ) -> Self {
         let (instance, stream) = (settings.instance, settings.stream_id);
         let watch = node.broker.watch_topics(instance, selection.patterns());
+        let consumer = Consumer::work_group(name.as_str());
+        let spool = stream
+            .is_none()
+            .then(|| node.broker.spool_for(instance, consumer, selection.patterns()));
         let mut dispatcher = Dispatcher::new(settings, selection);
         dispatcher.rewind(start);
         let state = State {
             dispatcher,
             memory: node.broker.client_memory().jobs.count(0),
-            has_stored_messages: stream.is_some() || node.broker.store(instance).is_some(),
+            has_stored_messages: spool.as_ref().is_none_or(Spool::takes_messages)
+                || node.broker.store(instance).is_some(),
             pool: Pool::default(),
             start: Some((start, false)),
             next: Place::FIRST,
@@ -177,8 +186,7 @@ impl Group {
             queue: Weak::new(),
             has_had_worker: false,
             is_on_disk: false,
-            tallied: 0,
-            needs_tally: false,
+            is_to_release: false,
             term: None,
             former: Vec::new(),
             homes: [None, None],
@@ -200,6 +208,7 @@ impl Group {
             node,
             started: Instant::now(),
             watch,
+            spool,
             state: Mutex::new(state),
             wake: Notify::new(),
             begun: Notify::new(),
@@ -236,7 +245,7 @@ impl Group {
             state.pool.take_wakers(&mut wakers);
             state.signal_takers(now);
             self.store_changes(&mut state);
-            self.tally(&mut state);
+            self.on_progress(&mut state);
             for place in state.dispatcher.take_resolved() {
                 self.node
                     .disk
@@ -399,6 +408,12 @@ impl Group {
         self.change(|state, _| {
             // Messages that the earlier patterns have left out need not be read.
             self.pass_others(state);
+            if self.spool.is_some() {
+                let consumer = Consumer::work_group(self.name.as_str());
+                self.node
+                    .broker
+                    .spool_for(self.instance, consumer, selection.patterns());
+            }
             // The old patterns apply up to `newest`. Read it before the watch gets the new patterns, or the watch could
             // skip a message up to `newest` that only the old patterns match.
             let newest = Place {
@@ -443,9 +458,16 @@ impl Group {
         metrics.dead_open =
             Some(in_memory + state.dispatcher.open_letters(self.oldest_stored())).filter(|open| *open > 0);
         let oldest = state.dispatcher.oldest();
-        metrics.retention_used = oldest.map(|oldest| match self.stream {
-            Some(stream) => self.node.streams.served().limit_used(stream, oldest),
-            None => retention_used(&self.node.broker, oldest),
+        let spool = self
+            .spool
+            .as_ref()
+            .filter(|spool| spool.takes_messages())
+            .and_then(Spool::figures);
+        metrics.deleted += spool.as_ref().map_or(0, |spool| spool.missed);
+        metrics.retention_used = oldest.map(|oldest| match (self.stream, spool) {
+            (Some(stream), _) => self.node.streams.served().limit_used(stream, oldest),
+            (None, Some(spool)) => spool.used.min(1.0),
+            (None, None) => retention_used(&self.node.broker, oldest),
         });
         metrics
     }
@@ -548,7 +570,7 @@ impl Group {
     }
 }
 
-/// How close a message of this node is to its deletion: the used share of the limits in messages, bytes and time,
+/// How close a message of an instance on disk is to its deletion: the used share of the limits in messages, bytes and time,
 /// whichever is largest. The size is estimated by the number of newer messages.
 fn retention_used(broker: &Broker, envelope: &Envelope) -> f64 {
     let instance = envelope.instance();
@@ -556,29 +578,17 @@ fn retention_used(broker: &Broker, envelope: &Envelope) -> f64 {
     let (messages, bytes) = broker.backlog_size(instance);
     let newer = match envelope.source() == broker.source() {
         true => broker.head(instance).saturating_sub(envelope.seq()) as f64,
-        // A message of an earlier epoch in an instance in memory was kept when the node stopped. It stays until it is
-        // done.
-        false if broker.store(instance).is_none() => return 0.0,
         // A message of an earlier epoch is among the oldest.
         false => f64::INFINITY,
     };
     let age = broker.timestamp().since(envelope.timestamp()).as_secs_f64();
     let share = |used: f64, limit: f64| if limit > 0.0 { used / limit } else { 0.0 };
     let newer_bytes = newer * share(bytes as f64, messages as f64);
-    let used = match broker.store(instance) {
-        Some(store) => {
-            let stored = store.metrics().bytes as f64;
-            [
-                share(newer_bytes.min(stored), settings.retain_bytes as f64),
-                share(newer.min(u64::MAX as f64), settings.retain_messages as f64),
-                share(age, settings.retain_age.as_secs_f64()),
-            ]
-        }
-        None => [
-            share(newer_bytes, settings.backlog_bytes as f64),
-            share(newer, settings.backlog_messages as f64),
-            share(age, settings.backlog_age.as_secs_f64()),
-        ],
-    };
+    let stored = broker.store(instance).map_or(0, |store| store.metrics().bytes) as f64;
+    let used = [
+        share(newer_bytes.min(stored), settings.retain_bytes as f64),
+        share(newer.min(u64::MAX as f64), settings.retain_messages as f64),
+        share(age, settings.retain_age.as_secs_f64()),
+    ];
     used.into_iter().fold(0.0, f64::max).min(1.0)
 }

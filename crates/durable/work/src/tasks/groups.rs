@@ -16,7 +16,8 @@ use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Mesh, Supervisor, WorkStream};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Envelope, Instance, Timestamp};
+use bellwether_message::{Envelope, Timestamp};
+use bellwether_store::spool::SpoolWriter;
 use bellwether_store::states::StateFolder;
 use bellwether_streams::{NodeStreams, StreamId};
 use tokio::sync::{Notify, mpsc, watch};
@@ -49,6 +50,8 @@ pub struct Messages {
     pub steps: Arc<dyn Steps>,
     /// Selects the messages of a group.
     pub select: fn(&GroupSettings) -> Selection,
+    /// Writes their spools.
+    pub spools: Arc<SpoolWriter>,
 }
 
 /// What passes between a process and the groups of its steps. `log` is the stream with their jobs.
@@ -65,6 +68,7 @@ pub trait Steps: Debug + Send + Sync {
 pub(super) struct Inner {
     node: Surroundings,
     supervisor: Supervisor,
+    spools: Arc<SpoolWriter>,
     table: Mutex<Table>,
     /// Notified when this node has changed a definition.
     changed_here: Notify,
@@ -99,12 +103,13 @@ impl Groups {
         (files, folder): (Arc<dyn bellwether_store::Disk>, StateFolder),
         messages: Messages,
     ) -> Self {
-        let (disk, definitions) = Disk::open(files, folder, broker);
+        let (disk, definitions) = Disk::open(files, folder);
         let node = Surroundings {
             broker: broker.clone(),
             origins: mesh.map(|mesh| Arc::new(Origins::new(mesh.clone()))),
             changes: Arc::new(watch::Sender::new(())),
             disk: Arc::new(disk),
+            releases: Arc::default(),
             streams: messages.streams,
             steps: messages.steps,
             select: messages.select,
@@ -112,6 +117,7 @@ impl Groups {
         let this = Self(Arc::new(Inner {
             node,
             supervisor: supervisor.clone(),
+            spools: messages.spools,
             table: Mutex::default(),
             changed_here: Notify::new(),
         }));
@@ -132,13 +138,14 @@ impl Groups {
                 this.apply(&mut table, name, ChangeFrom::Disk);
             }
         }
+        std::mem::take(&mut *this.disk().saved.lock()).delete();
         for (name, messages) in this.lost_in_crash() {
             tracing::error!(target: LOG_TARGET, group = %name, messages, "messages that waited in memory were lost when this node ended; the number is the last one that it noted");
             if let Ok(group) = this.get(name) {
                 group.add_deleted(*messages);
             }
         }
-        if !this.all().is_empty() || !this.disk().is_empty() {
+        if !this.all().is_empty() {
             this.disk().raise(&this);
         }
         if !this.disk().may_block() {
@@ -148,6 +155,11 @@ impl Groups {
                 async move { groups.disk().run_as_task(&groups).await },
             );
         }
+        let groups = this.clone();
+        supervisor.spawn_forever(
+            "release spools",
+            async move { groups.0.node.releases.run(&groups).await },
+        );
         if let Some(mesh) = mesh {
             this.answer_nodes(mesh);
             this.answer_about_done(mesh);
@@ -211,13 +223,6 @@ impl Groups {
         table.running.values().map(|running| running.group.clone()).collect()
     }
 
-    /// The groups that work on the messages that this node publishes in an instance.
-    pub(super) fn of_instance(&self, instance: Instance) -> Vec<Arc<Group>> {
-        let mut groups = self.all();
-        groups.retain(|group| group.instance == instance && group.stream().is_none());
-        groups
-    }
-
     /// The groups on a lane for which this node has workers.
     pub(super) fn with_workers(&self, lane: Lane) -> BTreeMap<GroupName, Arc<Group>> {
         let all = self.all().into_iter();
@@ -247,19 +252,7 @@ impl Groups {
         Some(settings)
     }
 
-    /// Keeps the state of the groups of an instance on disk, where its messages are from now on.
-    pub fn keep_on_disk(&self, instance: Instance) {
-        for group in self
-            .of_instance(instance)
-            .iter()
-            .filter(|group| !group.lock().is_on_disk)
-        {
-            group.keep_on_disk(None);
-        }
-        self.disk().raise(self);
-    }
-
-    /// Ends all workers of this node, because it stops. Then other nodes get the messages that are only in its memory,
+    /// Ends all workers of this node, because it stops. Then other nodes get its jobs of instances in memory,
     /// and the last answers of its workers, as far as there is time.
     pub async fn drain(&self, within: Duration) {
         self.lock().is_stopping = true;
@@ -276,26 +269,17 @@ impl Groups {
         }
     }
 
-    /// Writes the messages of instances in memory that are not done, ahead of [`close`](Self::close), which returns how many are
-    /// lost. The groups go on. The broker must refuse publishes.
-    pub async fn keep_waiting(&self) {
-        let this = self.clone();
-        let keep = move || this.disk().keep_waiting(&this);
-        match self.disk().may_block() {
-            true => bellwether_mesh::on_thread(keep).await,
-            false => keep(),
-        };
+    /// Writes the remaining changes to disk, and releases the spools. Call it after all tasks have ended.
+    pub async fn close(&self) {
+        for group in self.all() {
+            // Record the unread messages that do not match as done. Otherwise the next epoch would have to read them.
+            group.pass_unread();
+            group.release_spool();
+        }
+        self.0.node.disk.close(self).await;
     }
 
-    /// Writes the remaining changes to disk. Call it after all tasks have ended. With `keeps_waiting`, also writes the
-    /// messages of instances in memory that are not done, and returns how many of these are lost.
-    pub async fn close(&self, keeps_waiting: bool) -> u64 {
-        // Record the unread messages that do not match as done. Otherwise the next epoch would have to read them.
-        self.all().iter().for_each(|group| group.pass_unread());
-        self.0.node.disk.close(self, keeps_waiting).await
-    }
-
-    /// The groups that have lost messages with the previous epoch of this node, each with the last number noted.
+    /// The groups that have lost messages in a crash of an earlier release, each with the last number noted.
     pub fn lost_in_crash(&self) -> &BTreeMap<GroupName, u64> {
         &self.disk().lost
     }

@@ -22,6 +22,8 @@ pub struct OwnWork {
     pub is_of_stream: bool,
     /// Jobs that wait, or are being worked on.
     pub jobs: u64,
+    /// Those among them that a crash would cost, because the disk is broken.
+    pub jobs_in_memory: u64,
     /// Jobs that have ended since the node started.
     pub ended: u64,
     /// Dead letters of an instance in memory that were not sent again.
@@ -56,6 +58,7 @@ impl Groups {
                 instance: group.instance,
                 is_of_stream,
                 jobs,
+                jobs_in_memory: jobs.min(group.only_in_memory()),
                 ended,
                 dead_letters,
                 stored_letters,

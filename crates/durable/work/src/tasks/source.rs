@@ -11,7 +11,7 @@ use super::feed::{OwnFeeds, Part};
 use super::group::Group;
 
 /// Maximum number of messages that are counted at once.
-const COUNTED_MESSAGES: usize = 256;
+const COUNTED_MESSAGES: usize = 1_024;
 
 /// Time for which counting holds up nobody, and the pause after a longer one: this many times as long as it took.
 const QUICK_COUNT: Duration = Duration::from_millis(20);
@@ -145,11 +145,8 @@ impl Source {
             return Ok((messages, Place::after(first.epoch, through)));
         }
         let (feeds, parts) = group.own_feeds(first).read(count).await;
-        let messages = parts?.into_iter().flat_map(|part| match part {
-            Part::Messages(messages) => messages,
-            _ => Vec::new(),
-        });
-        Ok((messages.collect(), feeds.next()))
+        let messages = parts?.iter().flat_map(Part::messages).cloned().collect();
+        Ok((messages, feeds.next()))
     }
 
     /// Counts some of the messages that are not read yet. Returns whether these were all.
@@ -162,9 +159,7 @@ impl Source {
                 let (counting, read) = counting.read(matching.min(COUNTED_MESSAGES)).await;
                 let parts = read.unwrap_or_default();
                 for part in &parts {
-                    if let Part::Messages(envelopes) = part {
-                        group.lock().dispatcher.count_ahead(envelopes);
-                    }
+                    group.lock().dispatcher.count_ahead(part.messages());
                 }
                 let counting = Some(Box::new(counting));
                 (Self::Own { feeds, counting }, parts.is_empty())

@@ -62,8 +62,6 @@ pub(crate) enum ServerFrame<'a> {
         id: &'a str,
         group: &'a str,
         ack_wait_ms: u64,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        warning: Option<&'a str>,
     },
     Members {
         id: &'a str,

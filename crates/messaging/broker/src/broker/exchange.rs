@@ -19,8 +19,9 @@ use crate::feed_store::FeedStore;
 use crate::interest::SharedInterest;
 use crate::published_keys::PublishedKeys;
 use crate::settings::InstanceSettings;
+use crate::spool::Spools;
 
-/// One instance. Lock order: a part of the keys, state, then a group, then the interest.
+/// One instance. Lock order: a part of the keys, state, then a group or the spools, then the interest.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) instance: Instance,
@@ -37,8 +38,8 @@ pub(crate) struct Exchange {
     pub(super) clock: WallClock,
     /// The feeds on disk; unset if the instance is in memory only.
     pub(super) store: OnceLock<Arc<dyn FeedStore>>,
-    /// Feeds of earlier epochs that were written when these stopped, although the instance is in memory.
-    pub(super) kept: OnceLock<Arc<dyn FeedStore>>,
+    /// The same for all instances.
+    pub(super) spools: Arc<Spools>,
     /// What was written to disk behind the publishers of an instance in memory.
     pub(super) history: OnceLock<Arc<dyn FeedStore>>,
     pub(super) progress: watch::Sender<StoredProgress>,
@@ -62,6 +63,7 @@ impl Exchange {
         sealer: Sealer,
         interest: Arc<SharedInterest>,
         memory: Arc<ClientMemory>,
+        spools: Arc<Spools>,
         clock: WallClock,
     ) -> Self {
         let (source, sealer) = (sealer.source().clone(), Arc::new(sealer));
@@ -76,7 +78,7 @@ impl Exchange {
             memory,
             clock,
             store: OnceLock::new(),
-            kept: OnceLock::new(),
+            spools,
             history: OnceLock::new(),
             progress: watch::Sender::default(),
             own_from: AtomicU64::new(1),

@@ -20,6 +20,7 @@ use crate::gates::Scope;
 use crate::pattern_group::PatternGroup;
 use crate::queue_group::{self, Chosen, QueueGroup};
 use crate::routes::FoundTopic;
+use crate::spool::Publisher;
 
 /// Why a message was not published. No seq was used for it.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +64,15 @@ pub enum PublishError {
     /// This node has published another message on the topic, which the publisher had not seen.
     #[error("nothing was published: there is a newer message on this topic than the publisher has seen")]
     Overtaken,
-    /// The instance is on disk, and the disk takes no more.
+    /// A stream or work group needs the message, and this node keeps as much for it as it may. Trying again is safe.
+    #[error("nothing was published: this node keeps as many messages for {consumer} as it may; {remedy}")]
+    SpoolFull {
+        /// The stream or work group, in words.
+        consumer: Box<str>,
+        /// What an operator can do.
+        remedy: Box<str>,
+    },
+    /// The disk takes no more, or not as fast.
     #[error("nothing was published: {0}")]
     Storage(StorageProblem),
     /// The node is stopping.
@@ -75,12 +84,25 @@ impl Broker {
     /// Publishes a message. Callable from any thread; never blocks on a subscriber or a peer, never panics.
     ///
     /// When it returns, the message is in this node's memory, in order, and on its way to local subscriptions and every
-    /// interested peer.
+    /// interested peer. It counts as the [node's own](Publisher::Node).
     ///
     /// # Errors
     /// [`PublishError`]; nothing was published and no seq was used.
     pub fn publish(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
-        self.publish_if(instance, draft, Condition::None)
+        self.publish_as(Publisher::Node, instance, draft)
+    }
+
+    /// Publishes like [`publish`](Self::publish), for a publisher that spools may refuse.
+    ///
+    /// # Errors
+    /// [`PublishError`]; nothing was published and no seq was used.
+    pub fn publish_as(
+        &self,
+        publisher: Publisher,
+        instance: Instance,
+        draft: &Draft,
+    ) -> Result<MessageId, PublishError> {
+        self.publish_if(publisher, instance, draft, Condition::None)
     }
 
     /// Publishes like [`publish`](Self::publish), also while the instance cannot be written to its disk, as long as its
@@ -90,13 +112,19 @@ impl Broker {
     /// [`PublishError`]; nothing was published and no seq was used.
     #[doc(hidden)]
     pub fn publish_despite_disk(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
-        self.publish_if(instance, draft, Condition::DespiteDisk)
+        self.publish_if(Publisher::Node, instance, draft, Condition::DespiteDisk)
     }
 
     #[inline]
-    fn publish_if(&self, instance: Instance, draft: &Draft, condition: Condition) -> Result<MessageId, PublishError> {
+    fn publish_if(
+        &self,
+        publisher: Publisher,
+        instance: Instance,
+        draft: &Draft,
+        condition: Condition,
+    ) -> Result<MessageId, PublishError> {
         let exchange = self.exchange(instance);
-        match exchange.publish(draft, condition, self.now(), self.timestamp()) {
+        match exchange.publish(publisher, draft, condition, self.now(), self.timestamp()) {
             Ok(seq) => Ok(exchange.id_of((exchange.source.epoch, seq))),
             Err(not_published) => not_published.into_id(),
         }
@@ -120,12 +148,13 @@ impl Exchange {
     /// result took a tenth of a publisher's time.
     pub(super) fn publish(
         &self,
+        publisher: Publisher,
         draft: &Draft,
         condition: Condition,
         now: Duration,
         time: Timestamp,
     ) -> Result<u64, Box<NotPublished>> {
-        let published = self.try_publish(draft, condition, now, time);
+        let published = self.try_publish(publisher, draft, condition, now, time);
         if published.is_err() {
             self.counters.dropped(DropReason::Refused).add(1);
         }
@@ -134,6 +163,7 @@ impl Exchange {
 
     fn try_publish(
         &self,
+        publisher: Publisher,
         draft: &Draft,
         condition: Condition,
         now: Duration,
@@ -163,6 +193,8 @@ impl Exchange {
             {
                 return Err(PublishError::Overtaken.into());
             }
+            let topic = state.routes.find(draft.topic.as_str().as_bytes());
+            self.admit(state, topic, publisher)?;
             let signed = match &mut large {
                 Some((sealer, absorbed)) => (&**sealer, std::mem::take(absorbed)),
                 None => (&*state.sealer, Absorbed::default()),
@@ -172,8 +204,8 @@ impl Exchange {
                 .publish(signed, draft, (now, time), &state.settings)
                 .map_err(|source: SealError| PublishError::Seal { source })?;
             self.counters.published.add_locked(1);
-            let topic = state.routes.find(draft.topic.as_str().as_bytes());
-            let has_left = self.deliver_own(state, topic, (seq, None), &mut wakeups.wakers);
+            let has_left = self.deliver_own(state, publisher, topic, (seq, None), &mut wakeups.wakers);
+            state.open_run.finish(&self.spools, self.instance);
             wakeups.raised = state.raise_signals();
             (seq, has_left)
         };
@@ -183,12 +215,27 @@ impl Exchange {
         Ok(seq)
     }
 
-    /// Adds a message of this node to the buffers of the matching subscriptions, and chooses its receiver in each queue
-    /// group. Without `envelope`, it is the newest message. Returns whether a subscription has left its queue group,
+    /// Fails if the spools of a topic have no room for a message.
+    #[inline]
+    pub(super) fn admit(
+        &self,
+        state: &mut State,
+        topic: FoundTopic<'_>,
+        publisher: Publisher,
+    ) -> Result<(), PublishError> {
+        match &state.routes.route(topic, 0).spools {
+            Some(spools) => self.spools.lock().admit(spools, publisher),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds a message of this node to its spools and to the buffers of the matching subscriptions, and chooses its receiver in
+    /// each queue group. Without `envelope`, it is the newest message. Returns whether a subscription has left its queue group,
     /// because it has got all that it wanted.
     pub(super) fn deliver_own(
         &self,
         state: &mut State,
+        publisher: Publisher,
         topic: FoundTopic<'_>,
         (seq, envelope): (u64, Option<Envelope>),
         wake: &mut Vec<Waker>,
@@ -197,12 +244,18 @@ impl Exchange {
         if let Some(watches) = &route.watches {
             state.watches.on_match(watches, seq);
         }
-        if route.is_empty() {
+        if route.is_empty() && route.spools.is_none() {
             return false;
         }
         let Some(envelope) = envelope.or_else(|| state.backlog.newest(&mut state.segment)) else {
             return false;
         };
+        if let Some(spools) = &route.spools {
+            state.open_run.add(&self.spools, spools, publisher, &envelope);
+            if route.is_empty() {
+                return false;
+            }
+        }
         let mut lost = 0;
         let mut satisfied = Vec::new();
         let (has_taps, mut for_taps) = (!route.taps.is_empty(), Vec::new());

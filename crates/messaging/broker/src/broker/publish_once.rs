@@ -6,6 +6,7 @@ use bellwether_message::{Draft, Envelope, Instance, MessageId};
 
 use super::publish::Condition;
 use super::{Broker, Exchange, PublishError};
+use crate::spool::Publisher;
 
 /// How a publisher marks a message that it may have published before.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,11 +61,12 @@ impl Broker {
     /// [`NotPublished`]
     pub fn publish_once(
         &self,
+        publisher: Publisher,
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
     ) -> Result<u64, Box<NotPublished>> {
-        self.publish_unless_known(instance, draft, attempt, None)
+        self.publish_unless_known(publisher, instance, draft, attempt, None)
     }
 
     /// Like [`publish_once`](Self::publish_once), but only if this node has published nothing on the topic after the
@@ -73,11 +75,18 @@ impl Broker {
     /// # Errors
     /// [`NotPublished`], with [`PublishError::Overtaken`] if there is such a message.
     pub fn publish_after(&self, instance: Instance, draft: &Draft, newest_seen: u64) -> Result<u64, Box<NotPublished>> {
-        self.publish_unless_known(instance, draft, Attempt::default(), Some(newest_seen))
+        self.publish_unless_known(
+            Publisher::Answered,
+            instance,
+            draft,
+            Attempt::default(),
+            Some(newest_seen),
+        )
     }
 
     fn publish_unless_known(
         &self,
+        publisher: Publisher,
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
@@ -87,7 +96,7 @@ impl Broker {
         let condition = newest_seen.map_or(Condition::None, Condition::NewestSeen);
         let Some(key) = attempt.key_of(draft) else {
             return match attempt.first_sent {
-                None => exchange.publish(draft, condition, now, time),
+                None => exchange.publish(publisher, draft, condition, now, time),
                 Some(_) => Err(PublishError::UnknownOutcome.into()),
             };
         };
@@ -97,7 +106,7 @@ impl Broker {
         if let Some(message) = known.find_attempt(digest, attempt.first_sent, now)? {
             return Err(Box::new(NotPublished::Before(exchange.id_of(message))));
         }
-        let seq = exchange.publish(draft, condition, now, time)?;
+        let seq = exchange.publish(publisher, draft, condition, now, time)?;
         known.add(digest, (exchange.source.epoch, seq), now);
         Ok(seq)
     }

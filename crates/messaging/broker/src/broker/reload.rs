@@ -34,6 +34,7 @@ impl Broker {
                 .max_payload_bytes
                 .store(settings.max_payload_bytes, Ordering::Relaxed);
             state.settings = settings;
+            self.spools().change(|table| table.set_settings(instance, &settings));
             state.backlog.expire(now, &settings);
             state.backlog.enforce_bounds(&settings);
             let groups: Vec<_> = state.all_groups().cloned().collect();

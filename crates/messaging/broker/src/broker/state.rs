@@ -22,6 +22,7 @@ use crate::queue_group::{Choices, Dropped, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
 use crate::signal::Signal;
+use crate::spool::OpenRun;
 use crate::timeline::Timeline;
 
 /// Maximum number of queue groups without members whose dropped messages are remembered. When full, the oldest is forgotten.
@@ -75,6 +76,8 @@ pub(super) struct State {
     pub(super) signals: Vec<Arc<Signal>>,
     /// They wake the readers of some topics only, which are the work groups.
     pub(super) watches: TopicWatches,
+    /// The newest messages that are for spools.
+    pub(super) open_run: OpenRun,
     pub(super) filling: Filling,
     /// Size of the newest message of another source, as counted against a buffer's capacity in bytes.
     pub(super) newest_cost: usize,
@@ -120,6 +123,7 @@ impl State {
             has_own_feed_ended: false,
             signals: Vec::new(),
             watches: TopicWatches::default(),
+            open_run: OpenRun::default(),
             filling: Filling::default(),
             newest_cost: 0,
             last_seqs: Vec::new(),

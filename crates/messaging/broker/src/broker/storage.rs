@@ -23,8 +23,8 @@ pub enum StorageProblem {
     /// The instance refuses messages until the node is restarted.
     #[error("the disk has lost data: check it, and restart the node")]
     Failed,
-    /// Messages are published faster than the disk stores them, and the backlog is full of them.
-    #[error("messages are published faster than the disk stores them")]
+    /// Messages are published faster than the disk or their stream takes them, and too many wait.
+    #[error("messages are published faster than the disk or their stream takes them")]
     Behind,
 }
 
@@ -77,18 +77,6 @@ impl Broker {
     /// The feeds of an instance on disk; `None` if it is in memory only.
     pub fn store(&self, instance: Instance) -> Option<&Arc<dyn FeedStore>> {
         self.exchange(instance).store.get()
-    }
-
-    /// Lets resumed subscriptions read feeds of earlier epochs from `kept`. The instance stays in memory.
-    pub fn attach_kept(&self, instance: Instance, kept: Arc<dyn FeedStore>) {
-        // Set once, when the node starts.
-        let _ = self.exchange(instance).kept.set(kept);
-    }
-
-    /// The [kept](Self::attach_kept) feeds of an instance in memory, as long as there are any.
-    pub fn kept(&self, instance: Instance) -> Option<&Arc<dyn FeedStore>> {
-        let kept = self.exchange(instance).kept.get();
-        kept.filter(|kept| kept.newest_epoch().is_some())
     }
 
     /// Lets replays read messages that have left the backlog from `history`. The instance stays in memory.
@@ -154,14 +142,19 @@ impl Broker {
         self.exchange(instance).lock().storage_problem()
     }
 
-    /// Waits until a message that this node has published is on disk. Returns at once if its instance is in memory
-    /// only, and for messages of earlier epochs, which are known because they are on disk. Cancel safe.
+    /// Waits until a message that this node has published is on disk. In an instance in memory, that is when the
+    /// [spools](crate::Spools) that need it have written it, or their disk is broken. Returns at once for messages of earlier
+    /// epochs, which are known because they are on disk. Cancel safe.
     ///
     /// # Errors
     /// [`NotStored`]: the message is published, but may be lost with the node.
     pub async fn stored(&self, id: &MessageId) -> Result<(), NotStored> {
         let is_present = id.epoch == self.source().epoch || self.has_continued(id.epoch);
-        if !is_present || self.store(id.instance).is_none() {
+        if !is_present {
+            return Ok(());
+        }
+        self.spools().written(id.instance, id.seq..=id.seq).await;
+        if self.store(id.instance).is_none() {
             return Ok(());
         }
         let mut progress = self.exchange(id.instance).progress.subscribe();
@@ -184,6 +177,7 @@ impl Broker {
     /// [`NotStored`], with the last of them.
     pub async fn all_stored(&self, instance: Instance) -> Result<(), NotStored> {
         let last = (self.source().epoch, self.head(instance));
+        self.spools().written(instance, 0..=last.1).await;
         self.stored(&self.exchange(instance).id_of(last)).await
     }
 }

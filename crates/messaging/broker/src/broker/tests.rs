@@ -11,6 +11,7 @@ use bellwether_message::Instance::Alerts;
 use bellwether_message::views::ClientInfo;
 use bellwether_message::{Batch, ContentType, DEFAULT_MAX_PAYLOAD_BYTES, Draft, Envelope, Head, Instance, Pattern};
 
+use crate::Publisher;
 use crate::{
     Attempt, BacklogExtent, Broker, Delivery, DropReason, Gap, GapCause, InstanceSettings, KEY_WINDOW, PublishError,
     Queues, SubscribeError, Subscription, Wakeups, samples,
@@ -91,10 +92,22 @@ fn messages_published_together_end_with_one_that_is_refused() {
     let large = vec![0; DEFAULT_MAX_PAYLOAD_BYTES + 1];
     let mut payloads = [&b"1"[..], b"2", &large[..], b"3"].into_iter();
     let draft = draft("a");
-    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads, &mut Wakeups::default());
+    let (published, outcome) = broker.publish_many(
+        Publisher::Answered,
+        Alerts,
+        &draft,
+        &mut payloads,
+        &mut Wakeups::default(),
+    );
     assert_eq!(published, 2..4);
     assert!(matches!(outcome, Err(PublishError::Draft(_))), "{outcome:?}");
-    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads, &mut Wakeups::default());
+    let (published, outcome) = broker.publish_many(
+        Publisher::Answered,
+        Alerts,
+        &draft,
+        &mut payloads,
+        &mut Wakeups::default(),
+    );
     assert_eq!((published, outcome.is_ok()), (4..5, true));
     let received = std::iter::from_fn(|| all.try_next()).map(|delivery| match delivery {
         Delivery::Message(envelope) => (envelope.seq(), envelope.payload().to_vec()),
@@ -145,6 +158,7 @@ fn messages_published_together_reach_subscriptions_although_the_backlog_keeps_fe
     let broker = Broker::new("test", (*samples::source("a")).clone(), None, &settings);
     let mut all = subscribe(&broker, "*");
     let (published, _) = broker.publish_many(
+        Publisher::Answered,
         Alerts,
         &draft("a"),
         std::iter::repeat_n(&b"{}"[..], 20),
@@ -174,7 +188,13 @@ fn readers_of_messages_published_together_are_woken_after_the_last_part() {
     assert!(next.as_mut().poll(&mut context).is_pending() && changed.as_mut().poll(&mut context).is_pending());
     let mut wakeups = Wakeups::default();
     for _ in 0..3 {
-        let (_, outcome) = broker.publish_many(Alerts, &draft("a"), [&b"{}"[..]].into_iter(), &mut wakeups);
+        let (_, outcome) = broker.publish_many(
+            Publisher::Answered,
+            Alerts,
+            &draft("a"),
+            [&b"{}"[..]].into_iter(),
+            &mut wakeups,
+        );
         outcome.unwrap();
     }
     assert_eq!(woken.0.load(Ordering::Relaxed), 0);
@@ -518,7 +538,7 @@ fn a_message_with_the_same_key_is_published_once_on_a_topic() {
         draft.headers.push("Idempotency-Key", key).unwrap();
         draft
     };
-    let publish = |draft: &Draft, attempt| match broker.publish_once(Alerts, draft, attempt) {
+    let publish = |draft: &Draft, attempt| match broker.publish_once(Publisher::Answered, Alerts, draft, attempt) {
         Ok(seq) => (seq, false),
         Err(not_published) => (not_published.into_id().unwrap().seq, true),
     };
@@ -542,7 +562,7 @@ fn a_message_with_the_same_key_is_published_once_on_a_topic() {
         ..of_request
     };
     assert_eq!(publish(&draft("a"), again), (1, true));
-    let unknown = broker.publish_once(Alerts, &draft("new"), again);
+    let unknown = broker.publish_once(Publisher::Answered, Alerts, &draft("new"), again);
     let unknown = unknown.or_else(|not_published| not_published.into_id().map(|id| id.seq));
     assert!(matches!(unknown, Err(PublishError::UnknownOutcome)), "{unknown:?}");
     broker.tick(Duration::from_secs(10));

@@ -283,6 +283,7 @@ fn messages_of_any_size_that_are_signed_and_verified_together_keep_their_order()
         .collect();
     let draft = Draft::new(Topic::new("t").unwrap(), "e");
     a.publish_many(
+        bellwether_broker::Publisher::Answered,
         INSTANCE,
         &draft,
         published.iter().map(String::as_bytes),

@@ -2,6 +2,7 @@
 
 mod searching;
 mod seek;
+mod spooled;
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,6 +14,7 @@ use bellwether_message::{Envelope, Instance, Pattern, Source, Timestamp};
 
 pub use self::searching::Searched;
 use self::searching::Searching;
+use self::spooled::Spooled;
 use super::BATCH_BYTES;
 
 /// Maximum number of messages read under one lock of the backlog.
@@ -37,8 +39,10 @@ pub struct ReplayCursor {
     is_end_known: bool,
     /// The feed on disk, as long as it is read from there.
     stored: Option<Box<dyn StoredFeed>>,
-    /// Where this node's feed of an earlier epoch was found: its storage, its history, or what a stop has kept.
+    /// Where this node's feed of an earlier epoch was found: its storage, or its history.
     files: Option<Arc<dyn FeedStore>>,
+    /// Set if what the backlog lacks is read from the spool of a stream.
+    spooled: Option<Box<Spooled>>,
     /// Messages that were read from disk when the buffer was full. They come next.
     unread: Vec<Envelope>,
     /// The last message that was looked at and does not match.
@@ -77,6 +81,7 @@ impl ReplayCursor {
             is_end_known: false,
             stored: None,
             files: None,
+            spooled: None,
             unread: Vec::new(),
             passed: None,
             seeking: None,
@@ -107,13 +112,19 @@ impl ReplayCursor {
 
     /// Whether it holds a file, and what it has read ahead there.
     pub fn is_in_file(&self) -> bool {
-        self.stored.is_some()
+        self.stored.is_some() || self.spooled.is_some()
+    }
+
+    /// Whether the home of a stream reads its spool.
+    pub(super) fn is_for_stream(&self) -> bool {
+        self.spooled.as_ref().is_some_and(|spooled| spooled.is_requested)
     }
 
     /// Drops what it holds, and goes on at a seq that it has reached before. Only for this node's own feeds.
     pub fn rewind(&mut self, seq: u64) {
         (self.next, self.stored, self.passed) = (seq, None, None);
         (self.unread, self.scratch) = Default::default();
+        self.spooled.iter_mut().for_each(|spooled| spooled.ahead.clear());
         if let Some(searching) = &mut self.searching {
             searching.is_at_beginning = true;
         }
@@ -170,7 +181,7 @@ impl ReplayCursor {
                     self.next = self.next.max(self.through + 1);
                     break;
                 }
-                if is_full && self.stored.is_none() {
+                if is_full && !self.is_in_file() {
                     break;
                 }
                 if is_full {
@@ -200,7 +211,8 @@ impl ReplayCursor {
     fn skip_other_topics(&mut self, broker: &Broker) -> (u64, usize) {
         // A search also looks at the times of other messages.
         let needs_all = self.searching.is_some() || matches!(self.seeking, Some(Seeking::Time(_)));
-        if needs_all || self.is_on_disk_only || self.stored.is_some() || !self.unread.is_empty() {
+        let has_read_ahead = !self.unread.is_empty() || self.spooled.as_ref().is_some_and(|of| !of.ahead.is_empty());
+        if needs_all || self.is_on_disk_only || self.stored.is_some() || has_read_ahead {
             return (0, READ_MESSAGES);
         }
         let seqs = (self.next..self.through, READ_MESSAGES as u64);
@@ -219,6 +231,9 @@ impl ReplayCursor {
         if !self.unread.is_empty() {
             out.append(&mut self.unread);
             return Ok(None);
+        }
+        if self.spooled.is_some() {
+            return self.fetch_spooled(broker, most, out);
         }
         if self.is_on_disk_only {
             if self.stored.is_none() {

@@ -41,7 +41,8 @@ impl ReplayWriter {
             is_awaited,
             open,
         )?;
-        let knows_damage = request.epoch < broker.source().epoch.0;
+        let knows_damage =
+            request.epoch < broker.source().epoch.0 || cursor.as_ref().is_some_and(ReplayCursor::is_for_stream);
         Ok(cursor.map(|cursor| Self::with_cursor(broker, cursor, knows_damage)))
     }
 

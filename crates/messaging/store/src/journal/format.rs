@@ -1,4 +1,4 @@
-//! The format of a journal's files.
+//! The format of a journal's files, which the files of spools have, too.
 //!
 //! ```text
 //! file   = header ‖ record*
@@ -24,7 +24,7 @@ const HEADER_BYTES: usize = 24;
 pub(super) const RECORD_HEADER_BYTES: usize = 12;
 
 /// The content of a new file, which begins with these records.
-pub(super) fn new_file(records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<Vec<u8>> {
+pub(crate) fn new_file(records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<Vec<u8>> {
     let mut first = Vec::new();
     for record in records {
         put_record(&mut first, HEADER_BYTES as u64, record.as_ref())?;
@@ -43,7 +43,7 @@ fn header(first_bytes: u64, first_crc: u32) -> [u8; HEADER_BYTES] {
 }
 
 /// Appends a record to `bytes`, which will be written at this position of a file.
-pub(super) fn put_record(bytes: &mut Vec<u8>, at: u64, content: &[u8]) -> io::Result<()> {
+pub(crate) fn put_record(bytes: &mut Vec<u8>, at: u64, content: &[u8]) -> io::Result<()> {
     let size = u32::try_from(content.len()).map_err(|_| ErrorKind::InvalidInput)?;
     let position = at + bytes.len() as u64;
     let mut fields = Vec::with_capacity(RECORD_HEADER_BYTES);
@@ -57,22 +57,22 @@ pub(super) fn put_record(bytes: &mut Vec<u8>, at: u64, content: &[u8]) -> io::Re
 
 /// What can be read of a file.
 #[derive(Debug, Default)]
-pub(super) struct Content {
+pub(crate) struct Content {
     /// The records, oldest first.
-    pub(super) records: Vec<Vec<u8>>,
+    pub(crate) records: Vec<Vec<u8>>,
     /// Whether all first records were written at some time. If so, the file has replaced the older ones.
     pub(super) is_complete: bool,
     /// Whether the file ends before its first records do, as after a rewrite that was cut off.
     pub(super) is_cut_off: bool,
-    pub(super) unread: Unread,
+    pub(crate) unread: Unread,
 }
 
 /// The parts of a file that cannot be read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Unread {
+pub(crate) struct Unread {
     pub(super) has_header: bool,
     /// Number of separate parts behind the header. Each was one record or more.
-    pub(super) parts: usize,
+    pub(crate) parts: usize,
     /// Size of these parts.
     pub(super) bytes: usize,
     /// Position of the first part.
@@ -90,7 +90,7 @@ struct Header {
 ///
 /// # Errors
 /// Any error of the file system, and [`ErrorKind::InvalidData`] if a later program has written the file.
-pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Content> {
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Content> {
     let bytes = read_file(disk, path)?;
     let header = read_header(&bytes).map_err(|version| {
         let path = path.display();

@@ -46,7 +46,7 @@ impl Client {
         let (node, name) = (self.server.node.clone(), view.name().to_owned());
         let time = node.internals().published_at(&id).unwrap_or_else(Timestamp::now);
         let must_store = view.config.storage == StreamStorage::File;
-        if !must_store && !node.is_on_disk(id.instance) {
+        if !must_store && !node.is_on_disk(id.instance) && !node.internals().is_unwritten(&id) {
             return self.respond(&to, "", &publish_answer(&name, &id, time, is_duplicate));
         }
         self.jetstream().call(&to, async move {

@@ -13,7 +13,7 @@ use bellwether_problems::Kind;
 use super::rough::Rough;
 use super::{Inventory, Item};
 use crate::durable::kept::{Kept, KeptKind};
-use crate::durable::uncaptured::UncapturedCount;
+use crate::durable::uncaptured::Counted;
 use crate::durable::work::{GroupName, Loss, raise_work_lost, report_crash};
 use crate::node::Node;
 
@@ -34,7 +34,6 @@ const VANISHED_AFTER: Duration = Duration::from_secs(300);
 struct Follower {
     node: Node,
     rough: Rough,
-    uncaptured: UncapturedCount,
     /// Since when each other node with an inventory is gone.
     gone_since: BTreeMap<NodeId, Duration>,
     /// The inventories that this node has reported, and not yet removed.
@@ -46,7 +45,6 @@ pub(crate) fn follow_inventories(node: Node) -> impl Future<Output = ()> {
     let mut follower = Follower {
         node,
         rough: Rough::default(),
-        uncaptured: UncapturedCount::default(),
         gone_since: BTreeMap::new(),
         reported: BTreeSet::new(),
     };
@@ -90,7 +88,7 @@ impl Follower {
 
     fn share_own(&mut self, hold: Duration) {
         let node = &self.node;
-        let exact = node.count_work(self.uncaptured.update(node));
+        let exact = node.count_work(Counted::Waiting);
         let items = self.rough.update(exact, hold, node.uptime());
         let has_delayed = items
             .iter()
@@ -99,8 +97,8 @@ impl Follower {
         node.inventories().share(&node.inventory(items, false));
     }
 
-    /// Reports the work of epochs that had another data directory. Returns what other epochs have lost in a crash, except jobs:
-    /// the work groups have better numbers for those.
+    /// Reports the work of epochs that had another data directory. Returns what other epochs have lost because their disk
+    /// was broken.
     fn report_earlier_epochs(&mut self) -> Vec<Item> {
         let (node, broker, mut lost) = (&self.node, self.node.broker(), Vec::new());
         for mut inventory in node.inventories().of(node.id()) {
@@ -114,7 +112,9 @@ impl Follower {
                 inventory.items.retain(|item| !item.has_copies);
                 raise_work_lost(node, Loss::NewDisk, &inventory);
             } else if !inventory.is_final && !has_stopped {
-                inventory.items.retain(|item| item.in_memory > 0 && !item.is_of_group());
+                // An earlier release has noted better numbers for its jobs.
+                let is_tallied = |item: &Item| item.is_of_group() && !node.groups_state().lost_in_crash().is_empty();
+                inventory.items.retain(|item| item.in_memory > 0 && !is_tallied(item));
                 lost.extend(
                     inventory
                         .items

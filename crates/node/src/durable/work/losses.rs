@@ -77,9 +77,8 @@ pub(crate) fn raise_work_lost(node: &Node, loss: Loss, inventory: &Inventory) {
     if inventory.items.is_empty() {
         return;
     }
-    // A stop logs all that it leaves behind, and the work groups log what a crash has cost them.
-    let is_logged = |item: &&Item| loss == Loss::Left || (loss == Loss::Crash && item.is_of_group());
-    for item in inventory.items.iter().filter(|item| !is_logged(item)) {
+    // A stop logs all that it leaves behind.
+    for item in inventory.items.iter().filter(|_| loss != Loss::Left) {
         tracing::error!(member = %inventory.node, lost = item.words(inventory.is_final), "work is lost with a node");
     }
     node.reporting().keeper().happened(work_lost(loss, inventory));
@@ -98,9 +97,7 @@ fn work_lost(loss: Loss, inventory: &Inventory) -> Problem {
         Loss::NewDisk => "has started without its former data directory, which had work that no other node has",
     };
     let mut remedy = String::from(match loss {
-        Loss::Crash => {
-            "publish them again; to prevent it, let the group work on a stream, or set `storage = \"disk\"` for its instance"
-        }
+        Loss::Crash => "publish them again; they were in memory because the node could not write its data directory",
         Loss::NewDisk => "publish them again",
         _ => "start the node again with its data directory and a seed, or publish them again",
     });

@@ -1,4 +1,4 @@
-//! The messages of instances on disk that are published later, in a journal of the data directory. Each record is a
+//! The messages that are published later, in a journal of the data directory. Each record is a
 //! line of JSON, and behind it the payload.
 
 use std::collections::HashSet;
@@ -63,10 +63,10 @@ impl SinceBoot {
     fn now() -> Option<Self> {
         use rustix::time::{ClockId, clock_gettime};
 
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        let boot = crate::messaging::boot::boot_id()?;
         let time = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
         Some(Self {
-            boot: boot.trim().to_owned(),
+            boot,
             ms: time.as_millis() as u64,
         })
     }

@@ -7,22 +7,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{LaterMessage, PublishError, Schedule};
+use bellwether_broker::{LaterMessage, PublishError, Schedule, StorageProblem};
 use bellwether_lock::Mutex;
 use bellwether_message::{IDEMPOTENCY_KEY, LaterId, MessageId, NodeId};
-use bellwether_store::Journal;
+use bellwether_store::{DiskTrouble, Journal};
 use tokio::sync::mpsc;
 
 use super::journal::HostTime;
-use super::{AcceptedLater, CancelError, LaterError, REQUESTS, Request, Share, journal};
+use super::writing::JournalWriter;
+use super::{AcceptedLater, CancelError, LaterError, REQUESTS, Request, ResultSender, Share, journal};
 use crate::hooks;
 use crate::messaging::publishing::Attempt;
 use crate::node::Node;
 
 /// Messages that are published before requests have their turn.
 const PUBLISHED_AT_ONCE: usize = 256;
-/// Pause before a message is tried again that could not be published when it was due, because of the disk.
+/// Pause before a message is tried again that could not be published when it was due, because of the disk or a full spool.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Pause before a message is tried again while the disk or its stream is behind.
+const RETRY_BEHIND_AFTER: Duration = Duration::from_millis(100);
 /// Pause before a message is tried again that breaks a limit, which may have been lowered since.
 const RETRY_INVALID_AFTER: Duration = Duration::from_secs(10 * 60);
 /// Longest wait for the last messages that are published to be known as stored. They are, unless the disk has a
@@ -33,13 +36,27 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) struct Keeper {
     schedule: Arc<Mutex<Schedule>>,
     requests: mpsc::Receiver<Request>,
-    /// The journal, or why it cannot be written. One that cannot be read must not be replaced.
-    journal: Result<Journal, String>,
+    journal: JournalWriter<Waiter>,
+    /// Whether a write to the disk hangs.
+    disk_hangs: bool,
+    /// Whether messages were accepted that the journal may lack.
+    has_unwritten: bool,
     /// Number of the last message accepted in this epoch.
     accepted: u64,
-    /// Messages of instances on disk that are published, but perhaps not stored yet.
+    /// Messages that are published, but perhaps not stored yet.
     published: Vec<Published>,
     storing: Option<Storing>,
+}
+
+/// A client that waits until its change is written.
+enum Waiter {
+    Added {
+        accepted: AcceptedLater,
+        /// Whether the instance is on disk. Otherwise the message is accepted although the disk is broken.
+        needs_disk: bool,
+        answer: ResultSender<AcceptedLater, LaterError>,
+    },
+    Cancelled(LaterMessage, ResultSender<LaterMessage, CancelError>),
 }
 
 /// Waits until published messages are stored.
@@ -60,7 +77,9 @@ impl Keeper {
         Self {
             schedule,
             requests,
-            journal,
+            journal: JournalWriter::new(journal),
+            disk_hangs: false,
+            has_unwritten: false,
             accepted: 0,
             published: Vec::new(),
             storing: None,
@@ -71,8 +90,10 @@ impl Keeper {
     pub(crate) async fn run(mut self, node: Node) {
         self.accepted = first_number(node.id());
         let mut requests = Vec::new();
+        let mut troubles = node.messaging().disk_health.changes();
         loop {
-            self.follow_clock(&node).await;
+            self.follow_clock(&node);
+            let takes_requests = self.journal.queued() < REQUESTS;
             let pause = self.schedule.lock().pause(node.broker().timestamp(), node.uptime());
             let due = async {
                 match pause {
@@ -88,8 +109,15 @@ impl Keeper {
             };
             tokio::select! {
                 // The node has the other end, so there is always a request to wait for.
-                _ = self.requests.recv_many(&mut requests, REQUESTS) => self.carry_out(&node, &mut requests).await,
-                stored = stored => self.on_stored(&node, stored).await,
+                _ = self.requests.recv_many(&mut requests, REQUESTS), if takes_requests => {
+                    self.carry_out(&node, &mut requests).await;
+                }
+                (written, waiters) = self.journal.next(&node, &self.schedule) => self.on_written(&node, &written, waiters),
+                stored = stored => self.on_stored(stored),
+                _ = troubles.changed() => {
+                    let hangs = *troubles.borrow_and_update() == Some(DiskTrouble::Hangs);
+                    self.on_disk_trouble(&node, hangs);
+                }
                 () = due => {}
             }
             self.publish_due(&node);
@@ -98,97 +126,66 @@ impl Keeper {
 
     /// Writes all messages again if the clock was set: messages with a delay are due at another time by the new clock.
     /// After a restart of the host, nothing else would show when.
-    async fn follow_clock(&mut self, node: &Node) {
-        let is_outdated = self
+    fn follow_clock(&mut self, node: &Node) {
+        if self
             .schedule
             .lock()
-            .follow_clock(node.broker().timestamp(), node.uptime());
-        if !is_outdated {
-            return;
-        }
-        if let Ok(journal) = &mut self.journal {
-            journal.want_rewrite();
-        }
-        if let Err(err) = self.store(node, Vec::new()).await {
-            tracing::warn!(%err, "the clock was set, and cannot write when delayed messages are due by it");
+            .follow_clock(node.broker().timestamp(), node.uptime())
+        {
+            self.journal.rewrite();
         }
     }
 
-    /// Carries out requests together, so that they wait for one sync.
+    fn is_disk_broken(&self) -> bool {
+        self.disk_hangs || self.journal.has_failed()
+    }
+
+    /// Carries out requests together, so that they wait for one write.
     async fn carry_out(&mut self, node: &Node, requests: &mut Vec<Request>) {
-        self.follow_clock(node).await;
+        self.follow_clock(node);
         let now = HostTime::at(node.broker().timestamp());
-        let (mut records, mut added, mut cancelled) = (Vec::new(), Vec::new(), Vec::new());
         let mut stop = None;
         for request in requests.drain(..) {
+            // If an answer cannot be sent, its client is gone.
             match request {
                 Request::Add(message, first_sent, share, answer) => {
-                    let is_on_disk = message.is_on_disk;
+                    let needs_disk = node.is_on_disk(message.instance);
                     match self.add(node, &now, message, first_sent, share) {
-                        Ok((accepted, record)) if is_on_disk => {
-                            records.extend(record);
-                            added.push((accepted, answer));
-                        }
-                        // If an answer cannot be sent, its publisher is gone.
-                        Ok((accepted, _)) => {
-                            hooks::on_delayed(node);
-                            drop(answer.send(Ok(accepted)));
+                        Ok((accepted, record)) => {
+                            let waiter = Waiter::Added {
+                                accepted,
+                                needs_disk,
+                                answer,
+                            };
+                            self.write(node, record, waiter, needs_disk);
                         }
                         Err(err) => drop(answer.send(Err(err))),
                     }
                 }
-                Request::Stop(keeps_waiting, answer) => stop = Some((keeps_waiting, answer)),
                 Request::Cancel(id, answer) => {
                     let mut schedule = self.schedule.lock();
                     let message = schedule.waiting(id).is_some().then(|| schedule.remove(id)).flatten();
                     drop(schedule);
                     match message {
-                        Some(message) if message.is_on_disk => {
-                            records.push(journal::removed(id));
-                            cancelled.push((message, answer));
+                        Some(message) => {
+                            // A cancelled message must not come back, so only one that is in memory does without a sync.
+                            let needs_disk = message.is_on_disk;
+                            self.write(
+                                node,
+                                Some(journal::removed(id)),
+                                Waiter::Cancelled(message, answer),
+                                needs_disk,
+                            );
                         }
-                        Some(message) => drop(answer.send(Ok(message))),
                         None => drop(answer.send(Err(CancelError::Unknown { id }))),
                     }
                 }
+                Request::Stop(answer) => stop = Some(answer),
             }
         }
-        let written = self.write(node, records).await;
-        for (accepted, answer) in added {
-            let outcome = match &written {
-                Ok(()) => Ok(accepted),
-                Err(err) => {
-                    if !accepted.is_duplicate {
-                        self.schedule.lock().remove(accepted.id);
-                    }
-                    Err(LaterError::Storage { source: copy_of(err) })
-                }
-            };
-            let _ = answer.send(outcome);
-        }
-        for (message, answer) in cancelled {
-            let outcome = match &written {
-                Ok(()) => Ok(message),
-                Err(err) => {
-                    self.schedule
-                        .lock()
-                        .add(message, node.broker().timestamp(), node.uptime());
-                    Err(CancelError::Storage { source: copy_of(err) })
-                }
-            };
-            let _ = answer.send(outcome);
-        }
-        if let Some((keeps_waiting, answer)) = stop {
-            if let Some(storing) = self.storing.take()
-                && let Ok(stored) = tokio::time::timeout(SETTLE_WITHIN, storing).await
-            {
-                self.on_stored(node, stored).await;
-            }
-            let _ = answer.send(if keeps_waiting {
-                self.keep_waiting(node).await
-            } else {
-                0
-            });
+        if let Some(answer) = stop {
+            self.finish(node).await;
+            let _ = answer.send(());
             // Refuses further requests, until the node drops this task.
             while let Some(request) = self.requests.recv().await {
                 drop(request);
@@ -196,26 +193,93 @@ impl Keeper {
         }
     }
 
-    /// Writes the messages of instances in memory, because the node stops. Returns their number if that fails.
-    async fn keep_waiting(&mut self, node: &Node) -> u64 {
-        let now = HostTime::at(node.broker().timestamp());
-        let records: Vec<Vec<u8>> = {
-            let mut schedule = self.schedule.lock();
-            let in_memory: Vec<_> = schedule.all().filter(|message| !message.is_on_disk).cloned().collect();
-            let records = in_memory.iter().map(|message| journal::added(message, &now)).collect();
-            for mut message in in_memory {
-                message.is_on_disk = true;
-                schedule.remove(message.id);
-                schedule.add(message, node.broker().timestamp(), node.uptime());
+    /// Has a change written. Only a change that `needs_disk` waits for a disk that has failed, and none for one that hangs.
+    fn write(&mut self, node: &Node, record: Option<Vec<u8>>, waiter: Waiter, needs_disk: bool) {
+        if self.disk_hangs || (self.journal.has_failed() && !needs_disk) {
+            self.journal.rewrite();
+            self.answer(node, waiter, &Err(io::Error::other("the disk hangs")));
+        } else {
+            self.journal.add(record, waiter, needs_disk);
+        }
+    }
+
+    fn on_disk_trouble(&mut self, node: &Node, hangs: bool) {
+        self.disk_hangs = hangs;
+        if hangs {
+            let goes_on = |waiter: &Waiter| matches!(waiter, Waiter::Added { needs_disk: false, .. });
+            for waiter in self.journal.take_waiters(goes_on) {
+                self.answer(node, waiter, &Err(io::ErrorKind::TimedOut.into()));
             }
-            records
-        };
-        let messages = records.len() as u64;
-        let Err(err) = self.write(node, records).await else {
-            return 0;
-        };
-        tracing::error!(messages, %err, "cannot keep the messages to publish later: they are lost with this node");
-        messages
+        }
+    }
+
+    fn on_written(&mut self, node: &Node, written: &io::Result<()>, waiters: Vec<Waiter>) {
+        if let Err(err) = written {
+            tracing::debug!(%err, "cannot write the messages to publish later; it is tried again");
+        }
+        waiters
+            .into_iter()
+            .for_each(|waiter| self.answer(node, waiter, written));
+        if self.has_unwritten && self.journal.is_current() {
+            self.has_unwritten = false;
+            self.schedule.lock().set_all_on_disk();
+        }
+    }
+
+    /// Answers a client, and takes its change back if that needs the disk and is not written.
+    fn answer(&mut self, node: &Node, waiter: Waiter, written: &io::Result<()>) {
+        let mut schedule = self.schedule.lock();
+        match (waiter, written) {
+            (Waiter::Added { accepted, answer, .. }, Ok(())) => drop(answer.send(Ok(accepted))),
+            (
+                Waiter::Added {
+                    accepted,
+                    needs_disk,
+                    answer,
+                },
+                Err(err),
+            ) => {
+                // A message that was due at once is published by now.
+                if needs_disk && schedule.waiting(accepted.id).is_some() {
+                    if !accepted.is_duplicate {
+                        schedule.remove(accepted.id);
+                    }
+                    return drop(answer.send(Err(LaterError::Storage { source: copy_of(err) })));
+                }
+                if !accepted.is_duplicate {
+                    schedule.set_in_memory(accepted.id);
+                    self.has_unwritten = true;
+                    hooks::on_delayed(node);
+                }
+                drop(answer.send(Ok(accepted)));
+            }
+            (Waiter::Cancelled(message, answer), Err(err)) if message.is_on_disk => {
+                schedule.add(message, node.broker().timestamp(), node.uptime());
+                drop(answer.send(Err(CancelError::Storage { source: copy_of(err) })));
+            }
+            (Waiter::Cancelled(message, answer), _) => drop(answer.send(Ok(message))),
+        }
+    }
+
+    /// Writes and syncs the last changes, because the node stops.
+    async fn finish(&mut self, node: &Node) {
+        // The first round may find a wait that began before the last messages were published.
+        for _ in 0..2 {
+            self.begin_storing(node);
+            if let Some(storing) = self.storing.take()
+                && let Ok(stored) = tokio::time::timeout(SETTLE_WITHIN, storing).await
+            {
+                self.on_stored(stored);
+            }
+        }
+        // The first write may be one that is running.
+        for _ in 0..2 {
+            if self.journal.has_more() {
+                self.journal.hurry();
+                let (written, waiters) = self.journal.next(node, &self.schedule).await;
+                self.on_written(node, &written, waiters);
+            }
+        }
     }
 
     /// Adds a message to the schedule. Also returns the record that has to be written before it counts as accepted.
@@ -272,7 +336,7 @@ impl Keeper {
             due: message.due,
             is_duplicate: false,
         };
-        let record = message.is_on_disk.then(|| journal::added(&message, now));
+        let record = Some(journal::added(&message, now));
         schedule.add(message, node.broker().timestamp(), node.uptime());
         Ok((accepted, record))
     }
@@ -288,7 +352,8 @@ impl Keeper {
                 Err(PublishError::Excluded { .. }) => None,
                 Err(err) => {
                     let pause = match err {
-                        PublishError::Closed | PublishError::Storage(_) => RETRY_AFTER,
+                        PublishError::Storage(StorageProblem::Behind) => RETRY_BEHIND_AFTER,
+                        PublishError::Closed | PublishError::Storage(_) | PublishError::SpoolFull { .. } => RETRY_AFTER,
                         _ => {
                             tracing::warn!(%id, instance = %message.instance, %err, "a message that is due cannot be published now");
                             RETRY_INVALID_AFTER
@@ -298,11 +363,12 @@ impl Keeper {
                     continue;
                 }
             };
-            match message.is_on_disk {
-                true => self.published.push((id, published)),
-                false => drop(self.schedule.lock().remove(id)),
-            }
+            self.published.push((id, published));
         }
+        self.begin_storing(node);
+    }
+
+    fn begin_storing(&mut self, node: &Node) {
         if self.storing.is_none() && !self.published.is_empty() {
             let published = std::mem::take(&mut self.published);
             self.storing = Some(Box::pin(wait_for_disk(node.clone(), published)));
@@ -310,53 +376,15 @@ impl Keeper {
     }
 
     /// Forgets messages that are published for certain.
-    async fn on_stored(&mut self, node: &Node, (stored, missing): Stored) {
+    fn on_stored(&mut self, (stored, missing): Stored) {
         self.storing = None;
         self.published.extend(missing);
         for id in &stored {
             self.schedule.lock().remove(*id);
         }
-        let removed = stored.iter().copied().map(journal::removed).collect();
-        if let Err(err) = self.write(node, removed).await {
-            tracing::warn!(%err, "cannot write which messages are published; it is tried again");
-            // After a restart, they would be published a second time.
-            self.storing = Some(Box::pin(async move {
-                tokio::time::sleep(RETRY_AFTER).await;
-                (stored, Vec::new())
-            }));
-        }
-    }
-
-    /// Writes changes that the schedule has already, and syncs them.
-    async fn write(&mut self, node: &Node, records: Vec<Vec<u8>>) -> io::Result<()> {
-        match records.is_empty() {
-            true => Ok(()),
-            false => self.store(node, records).await,
-        }
-    }
-
-    /// Writes records, or in place of them all messages on disk if the journal wants that.
-    async fn store(&mut self, node: &Node, records: Vec<Vec<u8>>) -> io::Result<()> {
-        let while_writing = Err("an earlier write has failed: restart the node".to_owned());
-        let journal = match std::mem::replace(&mut self.journal, while_writing) {
-            Ok(journal) => journal,
-            Err(reason) => {
-                self.journal = Err(reason.clone());
-                return Err(io::Error::other(reason));
-            }
-        };
-        let records: Box<dyn Iterator<Item = Vec<u8>> + Send> = match journal.wants_rewrite() {
-            true => {
-                let schedule = self.schedule.lock();
-                let on_disk: Vec<_> = schedule.all().filter(|message| message.is_on_disk).cloned().collect();
-                let now = HostTime::at(node.broker().timestamp());
-                Box::new(on_disk.into_iter().map(move |message| journal::added(&message, &now)))
-            }
-            false => Box::new(records.into_iter()),
-        };
-        let (journal, written) = journal.write(records).await?;
-        self.journal = Ok(journal);
-        written
+        let is_disk_broken = self.is_disk_broken();
+        self.journal
+            .add_unawaited(stored.into_iter().map(journal::removed), is_disk_broken);
     }
 }
 

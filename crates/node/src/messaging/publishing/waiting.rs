@@ -17,7 +17,7 @@ const CAPACITY_POLL: Duration = Duration::from_millis(1);
 impl Node {
     /// Waits until one more message can be published on the topic without loss: every link that makes progress has at
     /// most half of the backlog still to send, and no subscription that is being read, here or at a peer, would
-    /// overflow.
+    /// overflow. It also waits while the disk or a stream is behind with the topic.
     ///
     /// Links and subscriptions without progress for 1 s are ignored, and get a gap when they overflow. Returns `false`
     /// if there was no capacity within the given time. Publishers that wait at the same time may all see the same free
@@ -54,6 +54,7 @@ impl Node {
     fn has_capacity(&self, instance: Instance, topic: &str) -> bool {
         self.mesh().is_none_or(|mesh: &Mesh| mesh.has_capacity(instance))
             && !self.broker().is_swamped(instance)
+            && !self.broker().is_held_by_spools(instance, topic)
             && self.broker().has_capacity(instance, topic, self.uptime())
     }
 }

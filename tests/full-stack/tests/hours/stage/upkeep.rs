@@ -84,6 +84,7 @@ fn alerts_that_a_full_disk_refuses_page_once_and_end() {
                 assert!(matches!(refused, Err(PublishError::Storage(_))), "{refused:?}");
                 let in_run = format!("{name} in a run");
                 let (_, refused) = node.internals().publish_many(
+                    bellwether::publishing::Publisher::Answered,
                     Instance::Alerts,
                     &mut critical(""),
                     [in_run.as_bytes()].into_iter(),

@@ -20,9 +20,10 @@ const START_WITHIN: Duration = Duration::from_secs(10);
 /// A shipper waits this long for a node that hangs, which would publish each repetition when it goes on.
 const SHIPPER_ANSWER_WITHIN: Duration = Duration::from_secs(24 * 3600);
 /// Refusals that are not the fault of a line, and that time or an operator ends.
-const PASSING: [&str; 6] = [
+const PASSING: [&str; 7] = [
     "no_room",
     "disk_full",
+    "spool_full",
     "storage_failed",
     "too_few_peers",
     "unauthenticated",

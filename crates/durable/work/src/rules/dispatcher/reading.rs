@@ -151,6 +151,18 @@ impl Dispatcher {
         self.ahead.pass(Place { epoch, seq: through });
     }
 
+    /// Takes the messages that a spool has from `first` to the seq `last`. The others match no pattern.
+    pub fn on_read_of_spool(&mut self, first: Place, envelopes: &[Envelope], last: u64, now: Now) {
+        self.on_read(envelopes, now);
+        let mut next = first;
+        for seq in envelopes.iter().map(Envelope::seq).chain([last + 1]) {
+            if seq > next.seq {
+                self.pass_others(next, seq - 1);
+            }
+            next.seq = seq + 1;
+        }
+    }
+
     /// Sets how many messages wait behind those that were read. `last` is the last one that was counted.
     pub fn set_ahead(&mut self, last: Place, messages: u64) {
         self.ahead = Ahead::default();

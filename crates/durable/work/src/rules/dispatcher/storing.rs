@@ -1,6 +1,6 @@
 //! The state of a dispatcher on disk: the changes to write there, and the state to continue after a restart.
 
-use bellwether_message::{Envelope, Epoch, Pattern, Place};
+use bellwether_message::{Envelope, Pattern, Place};
 
 use super::Dispatcher;
 use crate::rules::progress::Progress;
@@ -10,11 +10,6 @@ impl Dispatcher {
     /// Collects changes from now on, for the disk.
     pub fn record_changes(&mut self) {
         self.changes = Some(Changes::all());
-    }
-
-    /// Collects no more changes.
-    pub fn stop_recording(&mut self) {
-        self.changes = None;
     }
 
     /// Continues a state that was read from disk.
@@ -88,27 +83,11 @@ impl Dispatcher {
         all
     }
 
-    /// The messages that were read and are not done.
-    pub fn open_jobs(&self) -> impl Iterator<Item = &Envelope> {
-        self.jobs.values().filter(|job| !job.is_done).map(|job| &job.envelope)
-    }
-
     /// Whether a message that is not read yet will become a job.
     pub fn waits_for(&mut self, envelope: &Envelope) -> bool {
         let place = Place::of(envelope);
         let is_open = !self.progress.is_settled(place) && !self.jobs.contains_key(&place);
         is_open && self.since.is_none_or(|since| since.is_over(envelope)) && self.selects(place, envelope)
-    }
-
-    /// Number of the jobs from an epoch on.
-    pub fn jobs_from(&self, epoch: Epoch) -> u64 {
-        let earlier = self.jobs.iter().take_while(|(place, _)| place.epoch < epoch);
-        (self.jobs.len() - earlier.count()) as u64
-    }
-
-    /// Number of the messages that are not read yet.
-    pub fn unread(&self) -> u64 {
-        self.ahead.count()
     }
 
     /// The dead letters of this node that are worked on again, and were not read since it was restarted.

@@ -14,7 +14,7 @@ use crate::rules::definitions::MAX_GROUPS;
 use crate::rules::dispatcher::{Dead, LARGEST_READ_BYTES, Room, Start};
 use crate::rules::{DEAD_LETTERS, original_topic};
 use crate::tasks::SendAgainError;
-use crate::tasks::feed::Part;
+use crate::tasks::feed::{OwnFeeds, Part};
 
 /// Shortest pause between two log records about deleted messages.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -62,6 +62,7 @@ impl Group {
             }
             if let Some((start, keeps_done)) = state.start.take() {
                 state.stream_watch = None;
+                self.fill_spool(start);
                 return Task::Start(start, keeps_done);
             }
             self.log_deleted(state, now.elapsed);
@@ -220,6 +221,10 @@ impl Group {
                 state.next = Place::after(Place::FIRST.epoch, through);
                 state.dispatcher.on_read_of_stream(first, &messages, through, now);
             }
+            Part::Spooled { first, messages, last } => {
+                state.next = Place::after(first.epoch, last);
+                state.dispatcher.on_read_of_spool(first, &messages, last, now);
+            }
             Part::Passed { first, last } => {
                 state.next = Place::after(first.epoch, last);
                 state.dispatcher.pass_others(first, last);
@@ -278,7 +283,8 @@ impl Group {
             self.change(|state, now| state.dispatcher.send_again(letter, now));
             return Ok(());
         }
-        let mut feeds = self.own_feeds(place);
+        // The spool has no dead letters.
+        let mut feeds = OwnFeeds::new(self.node.broker.clone(), self.instance, None, place);
         let read = loop {
             let read;
             (feeds, read) = feeds.read(1).await;

@@ -120,7 +120,7 @@ impl Group {
         })
     }
 
-    /// Whether other nodes can still work, before this time, on messages that are only in the memory of this node.
+    /// Whether other nodes can still work, before this time, on messages that this node has of an instance in memory.
     pub(crate) fn is_draining(&self, until: Instant) -> bool {
         let has_workers = self.lock().takers.iter().any(|taker| taker.has_workers);
         self.is_in_memory() && has_workers && self.has_work_before(until)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bellwether_broker::Consumer;
 use bellwether_mesh::Mesh;
 use bellwether_message::{Instance, Place};
 use bellwether_streams::{GroupStates, StreamId};
@@ -55,6 +56,11 @@ impl Groups {
             running.group.end();
             table.running.remove(name);
         }
+        let spooled = feed
+            .filter(|(_, stream)| stream.is_none())
+            .map(|(instance, _)| instance);
+        self.broker()
+            .delete_spools(&Consumer::work_group(name.as_str()), spooled);
         if let Some((settings, started)) = defined {
             let selection = (self.0.node.select)(&settings);
             match table.running.get_mut(name) {
@@ -151,12 +157,7 @@ impl Groups {
         let term = settings
             .stream_id
             .and_then(|stream| self.streams().directory().term_here(stream));
-        let is_on_disk = match settings.stream_id {
-            Some(_) => term.is_some(),
-            None => {
-                self.broker().store(settings.instance).is_some() || self.disk().kept.of(settings.instance).is_some()
-            }
-        };
+        let is_on_disk = settings.stream_id.is_none() || term.is_some();
         let may_have_been_home = settings.stream_id.is_some() && term.is_none();
         let mut restored = match from == ChangeFrom::Disk && (is_on_disk || may_have_been_home) {
             true => self.restored(name, started.change),
@@ -183,6 +184,11 @@ impl Groups {
         } else if restored.is_some() {
             group.keep_on_disk(restored);
             group.begin_term(None, start, None);
+        }
+        let mut saved = self.disk().saved.lock();
+        // Written at once, so that many groups do not hold the same messages in memory together.
+        if group.adopt(saved.of(group.instance)) && self.0.spools.flush().is_err() {
+            saved.is_needed = true;
         }
         group
     }

@@ -57,7 +57,6 @@ impl SocketTask {
                     id: &id,
                     group: group.as_str(),
                     ack_wait_ms: worker.ack_wait_ms(),
-                    warning: worker.warning(),
                 };
                 self.push(started.text());
                 self.sources.insert((id, Source::Worker(Box::new(worker))));

@@ -57,8 +57,8 @@ pub enum Received {
 
 impl CompleteSubscription {
     /// Continues a new subscription of the node `own` that begins at `from`. Of nodes for which `from` has no position,
-    /// the messages from the time `since` on are wanted. `is_on_disk`: the nodes keep the instance on disk, so a node
-    /// that cannot be asked for earlier messages is awaited.
+    /// the messages from the time `since` on are wanted. `is_on_disk`: the nodes keep the whole instance on disk, and not
+    /// only in spools.
     pub fn new(
         subscription: Subscription,
         (own, mesh): (&Source, Option<&Mesh>),
@@ -179,6 +179,7 @@ impl CompleteSubscription {
                     deliveries.push(delivery);
                 }
                 Verdict::Known => {}
+                Verdict::Owed => self.look_at = Some(now),
                 Verdict::AfterMissed(node, through) if self.ask(&node, through, true) => {
                     self.held = Some((delivery, is_replayed));
                     break;
@@ -257,7 +258,7 @@ impl CompleteSubscription {
                 let was_awaited = self.places.is_awaited(&node);
                 let is_awaited = self.places.on_unanswered(&node, is_member, mesh.uptime());
                 match self.held.take() {
-                    Some((delivery, false)) if is_awaited => {
+                    Some((delivery, is_replayed)) if is_awaited && !self.places.has_all_epochs(is_replayed) => {
                         if !was_awaited {
                             tracing::warn!(%node, "a node cannot be asked for messages from before its restart: its later ones wait for them");
                         }

@@ -35,7 +35,10 @@ impl ReplayCursor {
         }
         let through = through.min(broker.head(instance));
         let mut this = Self::at_first(source, instance, patterns, through);
-        match store_for(broker, instance, (from, start)) {
+        if this.seek_spooled(broker, patterns, from, start) {
+            return Ok(Some(this));
+        }
+        match store_for(broker, instance, start) {
             Some(store) => {
                 this.files = Some(store.clone());
                 this.seek_stored(broker, &**store, (from, start), is_awaited)?;
@@ -214,20 +217,9 @@ impl ReplayCursor {
 }
 
 /// The files in which a replay of this node's feeds begins, if there are any.
-fn store_for(broker: &Broker, instance: Instance, (from, start): (Epoch, ReplayStart)) -> Option<&Arc<dyn FeedStore>> {
-    let history = broker.history(instance);
-    broker.store(instance).or_else(|| match start {
-        ReplayStart::Last(_) => None,
-        // Only a part of the earlier epochs is kept, so a search there could miss messages without a gap.
-        ReplayStart::Time(_) => history,
-        ReplayStart::Seq(seq) => {
-            // What a stop has kept has no holes, so history is read only if it begins earlier.
-            let begin = |store: &Arc<dyn FeedStore>| {
-                let epoch = store.open(from, seq)?.source().epoch;
-                store.oldest().max(Some((epoch, 1))).max(Some((from, seq)))
-            };
-            let both = broker.kept(instance).into_iter().chain(history);
-            both.min_by_key(|store| begin(store).unwrap_or((Epoch(u64::MAX), 0)))
-        }
-    })
+fn store_for(broker: &Broker, instance: Instance, start: ReplayStart) -> Option<&Arc<dyn FeedStore>> {
+    let history = broker
+        .history(instance)
+        .filter(|_| !matches!(start, ReplayStart::Last(_)));
+    broker.store(instance).or(history)
 }

@@ -47,6 +47,8 @@ pub(super) enum Verdict {
     Pass,
     /// It was passed on before.
     Known,
+    /// It is a gap, and its node has to be asked for these messages.
+    Owed,
     /// The messages of this node up to this place come first.
     AfterMissed(NodeId, Place),
 }
@@ -124,7 +126,9 @@ impl Places {
         let Some((source, last)) = last_of(delivery) else {
             return Verdict::Pass;
         };
-        let (epoch, is_own, is_on_disk) = (source.epoch, source.node == self.own, self.is_on_disk);
+        let epoch = source.epoch;
+        let is_own = source.node == self.own;
+        let has_all_epochs = self.has_all_epochs(is_replayed);
         let of = self.of(&source.node);
         let is_unbroken = of.owed.is_none() && (is_replayed || !of.is_incomplete);
         let is_in_epoch = of.read.is_some_and(|read| read.epoch == epoch);
@@ -141,17 +145,26 @@ impl Places {
                 of.owed = of.owed.max(Some(last));
                 return Verdict::Pass;
             }
+            // The link has fallen behind the backlog, but the node may have the messages in a spool.
+            Delivery::Gap(gap) if !is_own && !is_replayed && is_overrun(gap.cause) => {
+                of.owed = of.owed.max(Some(last));
+                return Verdict::Owed;
+            }
             Delivery::Gap(gap) => gap.first,
             _ => last.seq,
         };
-        // In memory, a replay passes over the earlier epochs of a node that does not answer at once.
-        let has_all_epochs = is_replayed && is_on_disk && of.read.is_some();
-        if is_own || is_unbroken && (is_in_epoch || has_all_epochs) {
+        if is_own || is_unbroken && (is_in_epoch || has_all_epochs && of.read.is_some()) {
             (of.read, of.has_ended) = (Some(last), false);
             return Verdict::Pass;
         }
         let seq = first.saturating_sub(1);
         Verdict::AfterMissed(source.node.clone(), Place { epoch, seq })
+    }
+
+    /// Whether the earlier epochs of a node were read before a delivery. In memory, a replay passes over those of a node that
+    /// does not answer at once.
+    pub(super) fn has_all_epochs(&self, is_replayed: bool) -> bool {
+        is_replayed && self.is_on_disk
     }
 
     /// Records where the live messages of a source begin, once no delivery waits. Returns the place up to which messages
@@ -179,7 +192,7 @@ impl Places {
         match self.nodes.get(node).and_then(|of| of.read) {
             Some(read) => (read.epoch, ReplayStart::Seq(read.seq.saturating_add(1))),
             None if self.is_on_disk => (Epoch(0), ReplayStart::Time(self.since.as_millis())),
-            // What a clean stop has kept of an instance in memory is not searched by time.
+            // Not every node searches the earlier epochs of an instance in memory by time.
             None => (Epoch(0), ReplayStart::Seq(1)),
         }
     }
@@ -220,11 +233,10 @@ impl Places {
 
     /// Records that a node has not sent its missing messages. Returns whether its later ones wait for them.
     ///
-    /// They do not in memory, where they would be lost with the node. Nor if the node has left, and nothing shows that
-    /// messages are missing: it may be a program that runs once.
+    /// They do not if the node has left, and nothing shows that messages are missing: it may be a program that runs once.
     pub(super) fn on_unanswered(&mut self, node: &NodeId, is_member: bool, now: Duration) -> bool {
         self.of(node).unanswered_at = Some(now);
-        self.is_on_disk && (is_member || self.is_cut(node))
+        is_member || self.is_cut(node)
     }
 
     /// Whether a node was read up to a place that is not known to be the end of an epoch.
@@ -236,7 +248,7 @@ impl Places {
     /// Whether later messages of a node wait there already, so that one more need not hold up the other nodes.
     pub(super) fn is_awaited(&self, node: &NodeId) -> bool {
         let of = self.nodes.get(node);
-        self.is_on_disk && of.is_some_and(|of| of.owed.is_some() && of.unanswered_at.is_some())
+        of.is_some_and(|of| of.owed.is_some() && of.unanswered_at.is_some())
     }
 
     /// Whether the pause is over that follows a missing answer.
@@ -248,4 +260,8 @@ impl Places {
     fn of(&mut self, node: &NodeId) -> &mut OfNode {
         self.nodes.entry(node.clone()).or_default()
     }
+}
+
+fn is_overrun(cause: GapCause) -> bool {
+    matches!(cause, GapCause::LinkOverrun | GapCause::BacklogOverrun)
 }
