@@ -264,7 +264,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the oldest message of the work group {{ $labels.group }} has used {{ $value | humanizePercentage }} of its retention"
+          summary: "the work group {{ $labels.group }} has used {{ $value | humanizePercentage }} of its retention, or of its spool"
           runbook: crates/manual/operations/runbooks.md#bellwethergroupbehind
 
       - alert: BellwetherGroupIdle

@@ -582,7 +582,7 @@ tests:
               severity: warning
               group: mail
             exp_annotations:
-              summary: 'the oldest message of the work group mail has used 75% of its retention'
+              summary: 'the work group mail has used 75% of its retention, or of its spool'
               runbook: crates/manual/operations/runbooks.md#bellwethergroupbehind
   - name: BellwetherGroupBehind does not fire
     interval: 1m

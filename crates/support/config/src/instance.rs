@@ -50,8 +50,8 @@ layer! {
     /// from the backlogs.
     overflow: String = "drop_oldest" => overflow {};
 
-    /// Where the messages that this node publishes are kept. "memory": in the backlog, and lost in a crash. A clean stop
-    /// writes to data_dir what work groups and streams have yet to take; dead letters are written there, too.
+    /// Where the messages that this node publishes are kept. "memory": in the backlog, and lost in a restart. What a
+    /// stream, work group or webhook still needs also waits in a spool in data_dir, and survives a crash.
     /// "disk": in data_dir too. They survive a restart, a publish is acknowledged once its message is synced to the
     /// disk, and the node does not start if data_dir cannot be written. By default alerts, audit and security are on
     /// disk, or in memory if data_dir cannot be written, and all others in memory, until a NATS client creates a stream
@@ -62,6 +62,7 @@ layer! {
     };
 
     /// Bytes of the files on disk, 16777216 to 1125899906842624 (16 MiB to 1 PiB). Beyond that the oldest are deleted.
+    /// With storage = "memory": bytes of each spool, but at least four times backlog_bytes. A full spool takes no more.
     retain_bytes: u64 = 536870912 => retain_bytes { range: within(RETAIN_BYTES_MIN, RETAIN_MAX, "bytes"), };
 
     /// Seconds after which messages on disk may be deleted, 0 to 3153600000 (a hundred years). 0: only the size
