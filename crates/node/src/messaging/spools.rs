@@ -67,6 +67,32 @@ impl SpoolDisk {
         );
     }
 
+    /// Makes all that the spools have written survive a power failure. Does not wait for a broken disk.
+    pub(crate) async fn sync(&self) {
+        let spools = self.broker.spools();
+        if !spools.has_consumers() || spools.is_disk_broken() {
+            return;
+        }
+        let unsynced = self.unsynced.clone();
+        let mut troubles = self.health.changes();
+        tokio::select! {
+            biased;
+            // The health of the disk notes an error.
+            _ = on_disk(&*self.disk, move || unsynced.sync_written()) => {}
+            _ = troubles.wait_for(|trouble| *trouble == Some(DiskTrouble::Hangs)) => {}
+        }
+    }
+
+    /// Notes on the disk that all is synced, so that a power failure during a long stop is not reported as a loss. The broker
+    /// must refuse publishes.
+    pub(crate) async fn finish_writes(&self) {
+        let writer = self.writer.clone();
+        let unsynced = self.unsynced.clone();
+        let finish = move || writer.flush().map(|()| unsynced.finish());
+        // `close` tries again, and counts what is not on disk.
+        let _ = timeout(SYNC_INTERVAL, on_disk(&*self.disk, finish)).await;
+    }
+
     /// Writes and syncs the rest. Returns the number of the messages that are still needed, and not on disk.
     pub(crate) async fn close(&self) -> u64 {
         let writer = self.writer.clone();

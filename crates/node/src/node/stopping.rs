@@ -208,6 +208,7 @@ impl Node {
     /// Writes all that a kill would cost, while the links deliver the last messages.
     async fn save_early(&self, plan: Plan) {
         self.store_messages(plan.within / 2).await;
+        self.messaging().spools.finish_writes().await;
         self.messaging().clean_stops.close(self.broker(), self.mesh()).await;
         self.await_capture(SAVE_AFTER).await;
         let inventory = self.inventory(self.own_work(Counted::All), true);

@@ -82,12 +82,34 @@ impl SpoolFolder {
         Ok(())
     }
 
+    /// Syncs the files of all spools, and their names. Blocks.
+    pub(super) fn sync_all(&self) -> io::Result<()> {
+        for of_instance in Instance::ALL.map(|instance| self.of_instance(instance)) {
+            let folders = match self.disk.list_folders(&of_instance) {
+                Err(err) if err.kind() == ErrorKind::NotFound => continue,
+                listed => listed?,
+            };
+            for folder in folders.iter().map(|name| of_instance.join(name)) {
+                for (name, _) in self.disk.list(&folder)? {
+                    self.disk.open_to_write(&folder.join(name))?.sync()?;
+                }
+                self.disk.sync_folder(&folder)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn root(&self) -> PathBuf {
         self.data_dir.join(SPOOLS)
     }
 
+    /// The folder with the spools of a node on one instance.
+    pub fn path_of(data_dir: &Path, instance: Instance, node: &NodeId) -> PathBuf {
+        data_dir.join(SPOOLS).join(instance.name()).join(node.as_str())
+    }
+
     fn of_instance(&self, instance: Instance) -> PathBuf {
-        self.root().join(instance.name()).join(self.node.as_str())
+        Self::path_of(&self.data_dir, instance, &self.node)
     }
 
     /// The folder that has a file.

@@ -25,8 +25,11 @@ pub struct Unsynced {
     /// Identifies the present boot of the host; `None` if the host does not tell.
     boot: Option<String>,
     was_cut_off: bool,
+    was_left_unsynced: bool,
     /// Locked while the mark is written or removed.
     state: Mutex<State>,
+    /// Locked for a sync, before `state`. A second caller must not return while the first still syncs its files.
+    syncing: Mutex<()>,
     has_begun: Notify,
 }
 
@@ -40,7 +43,7 @@ struct State {
 }
 
 impl Unsynced {
-    /// Reads the mark of the previous epoch. Blocks.
+    /// Reads the mark of the previous epoch, and syncs the spools that a crash has left unsynced. Blocks.
     pub fn open(folder: Arc<SpoolFolder>, boot: Option<String>) -> Self {
         let path = folder.root().join(MARK);
         let marked = read_file(&*folder.disk, &path).ok().filter(|mark| !mark.is_empty());
@@ -48,7 +51,10 @@ impl Unsynced {
             .as_ref()
             .zip(boot.as_ref())
             .is_some_and(|(mark, boot)| mark != boot.as_bytes());
-        if marked.is_some() {
+        let was_left_unsynced = !was_cut_off && (marked.is_some() || boot.is_none());
+        // After an error the mark stays, so that a power failure is reported.
+        let is_synced = !was_left_unsynced || folder.sync_all().is_ok();
+        if marked.is_some() && is_synced {
             // If it stays, the loss is reported twice.
             let _ = folder.disk.remove(&path);
         }
@@ -56,7 +62,9 @@ impl Unsynced {
             folder,
             boot,
             was_cut_off,
+            was_left_unsynced,
             state: Mutex::default(),
+            syncing: Mutex::default(),
             has_begun: Notify::new(),
         }
     }
@@ -64,6 +72,11 @@ impl Unsynced {
     /// Whether the host has gone down while the previous epoch may have had unsynced messages.
     pub fn was_cut_off(&self) -> bool {
         self.was_cut_off
+    }
+
+    /// Whether the previous epoch may have crashed with writes that a power failure could still take.
+    pub fn was_left_unsynced(&self) -> bool {
+        self.was_left_unsynced
     }
 
     /// Sets the mark. Call it before each write whose publisher is answered without a sync. Blocks.
@@ -128,19 +141,30 @@ impl Unsynced {
     /// Makes all writes so far survive a power failure. Blocks.
     ///
     /// # Errors
-    /// The first error of the file system.
+    /// The last error of the file system.
     pub fn sync_written(&self) -> io::Result<()> {
+        let _syncing = self.syncing.lock();
         let disk = &self.folder.disk;
-        let (files, folders) = {
+        let (mut files, mut folders) = {
             let mut state = self.state.lock();
             (std::mem::take(&mut state.files), std::mem::take(&mut state.folders))
         };
-        let of_files = files.iter().map(|file| disk.open_to_write(file)?.sync());
-        let of_folders = folders.iter().map(|folder| disk.sync_folder(folder));
-        // What is gone was done.
-        let is_error = |err: &io::Error| err.kind() != ErrorKind::NotFound;
-        let errors = Vec::from_iter(of_files.chain(of_folders).filter_map(Result::err).filter(is_error));
-        errors.into_iter().next().map_or(Ok(()), Err)
+        let mut outcome = Ok(());
+        let mut has_failed = |synced: io::Result<()>| match synced {
+            // What is gone was done.
+            Err(err) if err.kind() != ErrorKind::NotFound => {
+                outcome = Err(err);
+                true
+            }
+            _ => false,
+        };
+        files.retain(|file| has_failed(disk.open_to_write(file).and_then(|file| file.sync())));
+        folders.retain(|folder| has_failed(disk.sync_folder(folder)));
+        // They are tried again, and the mark stays meanwhile.
+        let mut state = self.state.lock();
+        state.files.append(&mut files);
+        state.folders.append(&mut folders);
+        outcome
     }
 
     fn unmark(&self, state: &mut State) {

@@ -89,6 +89,10 @@ impl Keeper {
     /// Runs until the node stops.
     pub(crate) async fn run(mut self, node: Node) {
         self.accepted = first_number(node.id());
+        if node.messaging().spools.unsynced.was_left_unsynced() && self.schedule.lock().all().next().is_some() {
+            // A rewrite is synced.
+            self.journal.rewrite();
+        }
         let mut requests = Vec::new();
         let mut troubles = node.messaging().disk_health.changes();
         loop {
@@ -399,7 +403,9 @@ fn first_number(node: &NodeId) -> u64 {
 /// Waits for the disk. One that has not taken a message may do so later, or only once the node is restarted.
 async fn wait_for_disk(node: Node, published: Vec<Published>) -> Stored {
     let (mut stored, mut missing) = (Vec::new(), Vec::new());
+    let mut may_be_unsynced = false;
     for (later, id) in published {
+        may_be_unsynced |= id.as_ref().is_some_and(|id| !node.is_on_disk(id.instance));
         let is_stored = match &id {
             Some(id) => node.stored(id).await.is_ok(),
             None => true,
@@ -408,6 +414,10 @@ async fn wait_for_disk(node: Node, published: Vec<Published>) -> Stored {
             true => stored.push(later),
             false => missing.push((later, id)),
         }
+    }
+    // Otherwise a power failure could take a message from its spools when the journal has dropped it already.
+    if may_be_unsynced {
+        node.messaging().spools.sync().await;
     }
     if stored.is_empty() {
         tokio::time::sleep(RETRY_AFTER).await;
