@@ -7,7 +7,7 @@ mod zones;
 use std::time::Duration;
 
 pub(crate) use self::draw::{draw_all, draw_damaged_disk, draw_full_disk, draw_lost_disk, draw_lost_home, draw_outage};
-pub(crate) use self::restarts::draw_restarts;
+pub(crate) use self::restarts::{draw_absent_home, draw_restarts};
 pub(crate) use self::zones::{draw_between_zones, draw_in_zones};
 use crate::net::{Condition, Hosts, Impairment};
 

@@ -219,7 +219,13 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
         Planted::FullDiskKeepsStreams => plan.scene == Some(Scene::DiskFills),
         Planted::HangingDiskKeepsStreams => plan.scene == Some(Scene::DiskHangs),
         Planted::ReadAcrossWrite => has_workload(WorkloadKind::Registers),
-        Planted::WaitingWorkDropped => has_workload(WorkloadKind::JobsInMemory),
+        Planted::WaitingWorkDropped => {
+            let has_only_crashes = plan.workloads.iter().any(|workloads| workloads.power_cuts == 0);
+            let has_stop =
+                has_fault(|fault| matches!(fault, Fault::Stop { .. } | Fault::StartInCut { is_clean: true, .. }));
+            // A clean stop would show it, too, and so hide whether a crash is checked.
+            has_workload(WorkloadKind::JobsInMemory) && has_only_crashes && !has_stop
+        }
         Planted::RewindRepeated => has_workload(WorkloadKind::JobsOfStream),
         Planted::FarHomeForgotten => {
             let is_far =

@@ -56,16 +56,21 @@ pub const OF_ONE_MESH: [&str; 46] = [
 ];
 
 /// The markers that the seeds with workloads must reach.
-pub const OF_WORKLOADS: [&str; 10] = [
+pub const OF_WORKLOADS: [&str; 15] = [
+    "backlog turned over by another topic",
     "bucket refused before the first join",
     "dead letter of a queue",
+    "delayed message in memory published after a restart",
     "delayed message published after a restart",
+    "home of the streams away for over five minutes",
     "key set during a read",
     "run done",
     "run undone after a step has failed",
     "run undone after a step was overdue",
     "second bucket of one name",
     "set of a key at the wrong revision refused",
+    "unsynced message kept in a crash",
+    "unsynced message missing after a power cut",
     "work group rewound under load",
 ];
 

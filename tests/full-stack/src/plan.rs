@@ -10,7 +10,7 @@ use std::time::Duration;
 use bellwether::config::InstanceSettings;
 use bellwether::{Instance, NodeId};
 
-pub use self::workloads::{WorkloadKind, WorkloadPlan};
+pub use self::workloads::{LONG_OUTAGE, WorkloadKind, WorkloadPlan};
 use crate::elections::Round;
 use crate::fault::{Fault, FaultPlan, REPLACEMENT};
 use crate::net::{Condition, Path};

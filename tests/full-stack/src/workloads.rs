@@ -10,20 +10,24 @@ mod copies;
 mod delayed;
 mod jobs;
 mod lock;
+mod other_topics;
 mod queue;
 mod reading;
 mod registers;
 mod runs;
 mod sent;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use bellwether::messages::Epoch;
 use bellwether::work::{GroupName, Job};
-use bellwether::{Instance, Node};
+use bellwether::{Instance, Node, NodeId};
+use bellwether_lock::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -33,12 +37,13 @@ pub use self::copies::Copies;
 use self::delayed::Delayed;
 use self::jobs::Jobs;
 use self::lock::Lock;
+use self::other_topics::OtherTopics;
 use self::queue::Queue;
 use self::registers::Registers;
 use self::runs::Runs;
 use crate::driver::{SPARE, VIEWS_WITHIN, run_fault};
 use crate::fault::{Fault, FaultPlan};
-use crate::plan::{WorkloadKind, WorkloadPlan};
+use crate::plan::{LONG_OUTAGE, WorkloadKind, WorkloadPlan};
 use crate::record::Record;
 use crate::world::World;
 
@@ -55,6 +60,8 @@ const ACK_WAIT: Duration = Duration::from_secs(2);
 
 /// The clients of a fleet pause this many times as long: it has more nodes, and runs for longer.
 const FLEET_SLOWDOWN: u64 = 12;
+/// The factor for the pauses of clients in a run with a [long outage](LONG_OUTAGE), so that its jobs are done in time.
+const OUTAGE_SLOWDOWN: u64 = 6;
 
 /// A future in a trait object.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -85,13 +92,22 @@ trait Workload: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// A node has lost what it had in memory.
-    fn on_kill(&self, _node: &Node) {}
+    /// A node has ended without a clean stop.
+    fn on_kill(&self, _node: &Node, _kill: Kill) {}
 
     /// Has work that is done handed out again.
     fn rewind(&self, _node: &Node) -> Result<()> {
         Ok(())
     }
+}
+
+/// How a node ends without a clean stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kill {
+    /// Its process is killed. All that it has written stays.
+    Crash,
+    /// Its host loses power, and with that any part of what was not synced.
+    PowerCut,
 }
 
 /// How a job has come to its worker.
@@ -118,6 +134,8 @@ pub struct Workloads {
     plan: WorkloadPlan,
     all: Vec<(WorkloadKind, Arc<dyn Workload>)>,
     phase: watch::Sender<Phase>,
+    /// The epochs that have ended without a clean stop.
+    killed: Arc<Mutex<BTreeSet<(NodeId, Epoch)>>>,
     /// Factor for the pauses between the requests of a client.
     slowdown: u64,
 }
@@ -140,14 +158,21 @@ impl Workloads {
             newcomer_is_named: false,
             disk_delay_ms: 0,
             ends_with_crash: false,
+            power_cuts: 1_000,
+            outage: Duration::ZERO,
         };
         Self::of(plan, true)
     }
 
     fn of(plan: WorkloadPlan, is_fleet: bool) -> Self {
-        let (copies, of_lock, slowdown) = match is_fleet {
-            true => (Copies::Default, Copies::Default, FLEET_SLOWDOWN),
-            false => (Copies::Chosen(plan.copies), Copies::Chosen(0), 1),
+        let (copies, of_lock) = match is_fleet {
+            true => (Copies::Default, Copies::Default),
+            false => (Copies::Chosen(plan.copies), Copies::Chosen(0)),
+        };
+        let slowdown = match is_fleet {
+            true => FLEET_SLOWDOWN,
+            false if plan.outage >= LONG_OUTAGE => OUTAGE_SLOWDOWN,
+            false => 1,
         };
         let workload = |kind| -> Arc<dyn Workload> {
             match kind {
@@ -160,13 +185,16 @@ impl Workloads {
                 WorkloadKind::CapturedFromDisk => Arc::new(Captured::new(ON_DISK, copies)),
                 WorkloadKind::CapturedFromMemory => Arc::new(Captured::new(Instance::Events, copies)),
                 WorkloadKind::Runs => Arc::new(Runs::new(copies)),
-                WorkloadKind::Delayed => Arc::new(Delayed::default()),
+                WorkloadKind::Delayed => Arc::new(Delayed::new(ON_DISK)),
+                WorkloadKind::DelayedInMemory => Arc::new(Delayed::new(Instance::Events)),
+                WorkloadKind::OtherTopics => Arc::new(OtherTopics),
             }
         };
         Self {
             all: plan.kinds.iter().map(|kind| (*kind, workload(*kind))).collect(),
             plan,
             phase: watch::Sender::new(Phase::SettingUp),
+            killed: Arc::default(),
             slowdown,
         }
     }
@@ -203,9 +231,10 @@ impl Workloads {
         self.phase.send_replace(Phase::Working);
     }
 
-    /// Notes that a node has lost power.
-    pub fn on_kill(&self, node: &Node) {
-        self.all.iter().for_each(|(_, workload)| workload.on_kill(node));
+    /// Notes that a node has ended without a clean stop.
+    pub fn on_kill(&self, node: &Node, kill: Kill) {
+        self.killed.lock().insert((node.id().clone(), node.epoch()));
+        self.all.iter().for_each(|(_, workload)| workload.on_kill(node, kill));
     }
 
     /// Checks all workloads after the load and the faults, after a rewind, and after a restart of all nodes.
@@ -217,6 +246,9 @@ impl Workloads {
 
     async fn check_all(&self, world: &Arc<World>) -> Result<()> {
         self.settle(world).await.context("after the faults")?;
+        if self.plan.outage >= LONG_OUTAGE {
+            world.record.reached("home of the streams away for over five minutes");
+        }
         let nodes = world.running_nodes().await;
         for (_, workload) in &self.all {
             workload.rewind(nodes.last().context("no node is running")?)?;

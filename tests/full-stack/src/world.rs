@@ -28,7 +28,7 @@ use crate::record::Record;
 use crate::rng::Rng;
 use crate::streams::{Client, Known, Twice};
 use crate::subscriber::Pace;
-use crate::workloads::{self, Workloads};
+use crate::workloads::{self, Kill, Workloads};
 
 /// Time after which a failed node is started again, as by a service manager.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -253,19 +253,30 @@ impl World {
         self.record.reached("secret replaced on all nodes");
     }
 
-    /// Kills a node, if it is running. The caller has locked its slot.
+    /// Kills a node, if it is running: by a power cut, or with workloads also by a crash of its process. The caller has locked
+    /// its slot.
     pub fn kill_in(&self, slot: &mut NodeSlot) {
         let Some(process) = slot.process.take() else { return };
         if !slot.has_stale_epoch {
             self.record.node_event(&process.node_epoch, Kind::Kill {});
         }
+        let power_cuts = self.plan.workloads.as_ref().map_or(1_000, |plan| plan.power_cuts);
+        let purpose = format!("kill of {}/{}", slot.plan.number, slot.highest_epoch);
+        let kill = match Rng::of(self.plan.seed, &purpose).in_thousand(power_cuts) {
+            true => Kill::PowerCut,
+            false => Kill::Crash,
+        };
         if let Some(workloads) = &self.workloads {
-            workloads.on_kill(&process.node);
+            workloads.on_kill(&process.node, kill);
         }
         process.kill();
         // The rest of the old process continues with the old disk.
-        let (disk, crashes) = (&slot.disk, &mut slot.crashes);
-        slot.disk = disk.after_power_failure(disk.operation_count(), &mut |limit| crashes.within(0, limit - 1));
+        let disk = &slot.disk;
+        let mut below = |limit| slot.crashes.within(0, limit - 1);
+        slot.disk = match kill {
+            Kill::Crash => disk.after_crash(),
+            Kill::PowerCut => disk.after_power_failure(disk.operation_count(), &mut below),
+        };
     }
 
     /// Stops a node cleanly, if it is running.

@@ -138,7 +138,7 @@ planted! {
     GapNotPassedOn,
     /// A read of a stream leaves out the messages that were replaced while it ran, and their successors too.
     ReadAcrossWrite,
-    /// A clean stop drops the waiting messages of an instance in memory.
+    /// A start ignores the spools, and so drops the waiting messages of an instance in memory.
     WaitingWorkDropped,
     /// A start applies the last rewind of a work group again.
     RewindRepeated,

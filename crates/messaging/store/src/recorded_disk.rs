@@ -202,6 +202,19 @@ impl RecordedDisk {
         this
     }
 
+    /// Returns a disk as the crash of a process leaves it: all that was written is there, and a later power failure may still
+    /// take what was not synced. It is not full.
+    pub fn after_crash(&self) -> Self {
+        let state = self.0.lock();
+        Self(Arc::new(Mutex::new(State {
+            folders: state.folders.clone(),
+            files: state.files.clone(),
+            before: state.before.clone(),
+            operations: state.operations.clone(),
+            ..State::default()
+        })))
+    }
+
     /// Shortens a file to `len` bytes.
     pub fn cut(&self, file: &str, len: usize) {
         if let Some(bytes) = self.0.lock().files.get_mut(file) {

@@ -29,6 +29,18 @@ pub(crate) fn draw_restarts(
     faults
 }
 
+/// Draws a fault by which the home is dead or cut off for the time `away`, while the other nodes go on publishing.
+pub(crate) fn draw_absent_home(rng: &mut Rng, home: usize, away: Duration, load: Duration) -> FaultPlan {
+    FaultPlan {
+        after: Duration::from_millis(rng.within(0, load.as_millis() as u64)),
+        duration: away,
+        fault: match rng.in_thousand(500) {
+            true => Fault::Crash { nodes: vec![home] },
+            false => Fault::Partition { left: vec![home] },
+        },
+    }
+}
+
 fn draw_fault(rng: &mut Rng, all: &[usize], home: usize) -> (Fault, Duration) {
     let node = *rng.pick(all);
     let nodes = vec![if rng.in_thousand(500) { home } else { node }];

@@ -38,6 +38,8 @@ impl Plan {
                 newcomer_is_named: false,
                 disk_delay_ms: *rng.pick(&[2, 10, 30]),
                 ends_with_crash: rng.in_thousand(500),
+                power_cuts: 1_000,
+                outage: Duration::ZERO,
             }),
             ..Self::with_workloads(seed)
         }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::{NodePlan, Plan};
-use crate::fault::draw_restarts;
+use bellwether::Instance;
+
+use super::{Limits, NodePlan, Plan, draw_usize};
+use crate::fault::{draw_absent_home, draw_restarts};
 use crate::net::Path;
 use crate::rng::Rng;
 
@@ -13,6 +15,8 @@ const ZONES: [&[&[usize]]; 4] = [&[&[1], &[2]], &[&[1, 2], &[3]], &[&[1, 2], &[3
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Shortest time for which clients send requests.
 const LOAD: Duration = Duration::from_secs(20);
+/// After an outage of this length, the other nodes have removed the absent node from their view.
+pub const LONG_OUTAGE: Duration = Duration::from_secs(320);
 
 /// What the programs at the nodes of a run do.
 #[derive(Debug, Clone)]
@@ -31,8 +35,12 @@ pub struct WorkloadPlan {
     pub newcomer_is_named: bool,
     /// Longest time in milliseconds for which work on a disk waits for its thread.
     pub disk_delay_ms: u64,
-    /// Whether all nodes lose power once all work is done. Otherwise they are stopped cleanly.
+    /// Whether all nodes are killed once all work is done. Otherwise they are stopped cleanly.
     pub ends_with_crash: bool,
+    /// Kills that are power cuts, in thousandths. The others are crashes of the process.
+    pub power_cuts: u64,
+    /// Time for which the home is away in a fault of its own; zero without that fault.
+    pub outage: Duration,
 }
 
 /// A kind of workload.
@@ -56,11 +64,16 @@ pub enum WorkloadKind {
     CapturedFromMemory,
     /// A process runs its steps, or undoes them.
     Runs,
-    /// Messages are published later, or cancelled.
+    /// Messages of an instance on disk are published later, or cancelled.
     Delayed,
+    /// Messages of an instance in memory are published later for a work group, or cancelled.
+    DelayedInMemory,
+    /// Bursts on another topic turn over the backlog of the instance in memory, which is small.
+    OtherTopics,
 }
 
 impl WorkloadKind {
+    /// The kinds that are drawn together with the nodes.
     const ALL: [Self; 10] = [
         Self::Registers,
         Self::Lock,
@@ -104,11 +117,25 @@ impl Plan {
         if let Some(zone) = zones.get_mut(usize::from(rng.in_thousand(500))) {
             zone.extend(newcomer);
         }
+        let spools = &mut Rng::of(seed, "spools");
+        kinds.extend(spools.in_thousand(400).then_some(WorkloadKind::DelayedInMemory));
+        let small_backlog = spools.in_thousand(500).then(|| Limits {
+            instance: Instance::Events,
+            queue: None,
+            backlog: Some(draw_usize(spools, 4, 32)),
+        });
+        kinds.extend(small_backlog.map(|_| WorkloadKind::OtherTopics));
+        let outage = match spools.within(1, 10) {
+            1 => LONG_OUTAGE,
+            2 => Duration::from_secs(spools.within(20, 70)),
+            _ => Duration::ZERO,
+        };
+        let absent_home = (!outage.is_zero()).then(|| draw_absent_home(spools, home, outage, LOAD));
         let node = |number: usize| NodePlan {
             number,
             starts_after: Duration::ZERO,
             seeds: established.iter().copied().filter(|seed| *seed != number).collect(),
-            limits: Vec::new(),
+            limits: Vec::from_iter(small_backlog),
             publishers: Vec::new(),
             subscriptions: Vec::new(),
         };
@@ -129,7 +156,11 @@ impl Plan {
             },
             warm_up: WARM_UP,
             load: LOAD,
-            faults: draw_restarts(rng, &established, home, newcomer, LOAD),
+            faults: [
+                draw_restarts(rng, &established, home, newcomer, LOAD),
+                Vec::from_iter(absent_home),
+            ]
+            .concat(),
             elections: Vec::new(),
             scene: None,
             outage: None,
@@ -143,6 +174,8 @@ impl Plan {
                 newcomer_is_named: rng.in_thousand(300),
                 disk_delay_ms: *rng.pick(&[2, 10, 30]),
                 ends_with_crash: rng.in_thousand(500),
+                power_cuts: *spools.pick(&[0, 500, 500, 1_000]),
+                outage,
             }),
         }
     }

@@ -1,7 +1,7 @@
 //! A stream that takes the messages that all nodes publish on its topics.
 //!
-//! In the end it has each message once, also if its node has restarted while the home was away. Only a crash may lose a
-//! message, and only in memory.
+//! In the end it has each message once, also if its node has restarted while the home was away. Only a power cut may
+//! lose an answered message: one of an instance in memory that was not synced yet.
 
 use anyhow::Result;
 use bellwether::streams::{StreamName, StreamSettings};
@@ -9,7 +9,7 @@ use bellwether::{Instance, Node};
 
 use super::reading::{read_stream, text_of};
 use super::sent::Sent;
-use super::{Boxed, Client, Copies, Workload};
+use super::{Boxed, Client, Copies, Kill, Workload};
 use crate::record::Record;
 use crate::streams::pattern;
 
@@ -62,7 +62,7 @@ impl Workload for Captured {
         })
     }
 
-    fn on_kill(&self, node: &Node) {
-        self.sent.on_kill(node.id(), node.epoch());
+    fn on_kill(&self, node: &Node, kill: Kill) {
+        self.sent.on_kill(node.id(), node.epoch(), kill);
     }
 }

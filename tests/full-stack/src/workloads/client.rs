@@ -1,6 +1,9 @@
 //! Clients: the programs at one node, which send the requests of the workloads and work on their jobs.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bellwether::Node;
@@ -38,11 +41,10 @@ impl Workloads {
         let _ = self.phase.subscribe().wait_for(|phase| *phase >= Phase::Working).await;
         let mut tasks = JoinSet::new();
         for (kind, workload) in &self.all {
-            tasks.spawn(
-                client
-                    .another()
-                    .send(*kind, workload.clone(), self.slowdown, load.clone()),
-            );
+            let sending = client
+                .another()
+                .send(*kind, workload.clone(), self.slowdown, load.clone());
+            tasks.spawn(self.clone().until_killed(client.node.clone(), sending));
             for group in workload
                 .groups()
                 .into_iter()
@@ -63,6 +65,22 @@ impl Workloads {
                 client.record.violation(format!("a client has failed: {err}"));
             }
         }
+    }
+
+    /// Runs a client, and ends it at the kill of its node. Its task is aborted a few turns later. By then it could have got an
+    /// answer from the rest of the old process, for a write that the disk of the next epoch lacks.
+    async fn until_killed(self, node: Node, client: impl Future<Output = ()>) {
+        let epoch = (node.id().clone(), node.epoch());
+        let mut client = pin!(client);
+        poll_fn(|context| {
+            let is_killed = self.killed.lock().contains(&epoch);
+            if is_killed {
+                Poll::Ready(())
+            } else {
+                client.as_mut().poll(context)
+            }
+        })
+        .await;
     }
 }
 

@@ -1,7 +1,8 @@
 //! A work group whose workers finish every job.
 //!
-//! In the end each message is done, unless it was in memory when its node crashed. Jobs in memory wait until the load
-//! has ended, so every stop finds some. The other work groups are rewound, and then all their messages are done again.
+//! In the end each message is done. Only a power cut may lose an answered message: one of an instance in memory that was not
+//! synced yet. The jobs of such an instance wait until the load has ended, so every restart finds some. The other work groups
+//! are rewound, and then all their messages are done again.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use bellwether_lock::Mutex;
 
 use super::reading::text_of;
 use super::sent::Sent;
-use super::{ACK_WAIT, Arrival, Boxed, Client, Copies, ON_DISK, Workload};
+use super::{ACK_WAIT, Arrival, Boxed, Client, Copies, Kill, ON_DISK, Workload};
 use crate::record::Record;
 use crate::streams::pattern;
 
@@ -92,8 +93,13 @@ impl Workload for Jobs {
         })
     }
 
-    fn check<'a>(&'a self, _node: &'a Node, _record: &'a Record) -> Boxed<'a, Result<()>> {
-        Box::pin(async move { self.sent.check(&self.done.lock()) })
+    fn check<'a>(&'a self, _node: &'a Node, record: &'a Record) -> Boxed<'a, Result<()>> {
+        Box::pin(async move {
+            let done = self.done.lock();
+            self.sent.check(&done)?;
+            self.sent.record_markers(&done, record);
+            Ok(())
+        })
     }
 
     fn groups(&self) -> Vec<GroupName> {
@@ -110,8 +116,8 @@ impl Workload for Jobs {
         Ok(())
     }
 
-    fn on_kill(&self, node: &Node) {
-        self.sent.on_kill(node.id(), node.epoch());
+    fn on_kill(&self, node: &Node, kill: Kill) {
+        self.sent.on_kill(node.id(), node.epoch(), kill);
     }
 
     fn rewind(&self, node: &Node) -> Result<()> {

@@ -1,6 +1,7 @@
 //! The hosts of a simulated fleet, and what tests do to them.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use bellwether::members::Kept;
 use bellwether::streams::StreamName;
 use bellwether::{Delivery, Draft, Instance, Node, NodeId, Pattern, Subscription, Topic};
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
-use bellwether_full_stack::workloads::ON_DISK;
+use bellwether_full_stack::workloads::{Kill, ON_DISK};
 use bellwether_full_stack::{clock, randomness};
+use bellwether_store::Disk;
 use bellwether_store::recorded_disk::RecordedDisk;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -256,16 +258,22 @@ impl Fleet {
 
     /// The hosts lose their power at the same moment.
     pub(crate) async fn lose_power(&mut self, hosts: &[usize]) {
+        self.kill(hosts, Kill::PowerCut).await;
+    }
+
+    /// The nodes end at the same moment, without a clean stop. A power cut takes all that was not synced.
+    pub(crate) async fn kill(&mut self, hosts: &[usize], kill: Kill) {
         let mut ending = Vec::new();
         for host in hosts {
+            let data_dir = self.folder.path().join(host.to_string());
             let machine = self.host(*host);
             let (node, sockets) = machine.running.take().unwrap();
             sockets.kill();
-            machine.disk = machine
-                .disk
-                .after_power_failure(machine.disk.operation_count(), &mut |_| 0);
+            machine.disk = match kill {
+                Kill::Crash => machine.disk.after_crash(),
+                Kill::PowerCut => after_reboot(&machine.disk, &data_dir),
+            };
             // What its stop writes to the data directory is undone.
-            let data_dir = self.folder.path().join(host.to_string());
             let files = std::fs::read_dir(&data_dir).unwrap().flatten();
             let files: Vec<_> = files
                 .filter_map(|file| Some((file.path(), std::fs::read(file.path()).ok()?)))
@@ -348,6 +356,16 @@ impl Fleet {
         let draft = Draft::new(Topic::new("t").unwrap(), "e").text(text.to_owned());
         self.node(host).publish(Instance::Events, &draft).unwrap();
     }
+}
+
+/// The disk of a host that has lost its power, with only what was synced.
+fn after_reboot(disk: &RecordedDisk, data_dir: &Path) -> RecordedDisk {
+    let disk = disk.after_power_failure(disk.operation_count(), &mut |_| 0);
+    // Nodes read the boot id of the real machine, which stays the same. So the id that they have noted changes instead.
+    if let Ok(mark) = disk.open_to_write(&data_dir.join("spools/unsynced")) {
+        mark.write_at(b"an earlier boot", 0).unwrap();
+    }
+    disk.copied()
 }
 
 /// The next message of another node than `own`. Gaps and ends of epochs fail the test.

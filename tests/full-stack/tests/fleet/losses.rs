@@ -1,4 +1,4 @@
-//! However a host goes, an alert names the work that only it had.
+//! However a host goes, the work that only it had comes back with its disk, or an alert names it.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use bellwether::later::Due;
 use bellwether::members::Kept;
 use bellwether::work::{GroupBegin, GroupName, GroupSettings};
 use bellwether::{Draft, Instance, Node, Pattern, Topic};
-use bellwether_full_stack::workloads::Copies;
+use bellwether_full_stack::workloads::{Copies, Kill};
 use bellwether_store::recorded_disk::RecordedDisk;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::fleet::ledger::Ledger;
 use crate::fleet::{Fleet, HEALED_WITHIN, id};
@@ -28,6 +28,7 @@ pub(crate) async fn give_work(node: &Node) {
     for _ in 0..20 {
         node.publish(Instance::Events, &draft).unwrap();
     }
+    node.all_stored(Instance::Events).await.unwrap();
     for _ in 0..3 {
         let due = Due::After(Duration::from_hours(1));
         node.publish_later(Instance::Events, &draft, due).await.unwrap();
@@ -53,6 +54,26 @@ fn assert_one_alert(fleet: &Fleet, host: usize, words: &[&str]) {
         text.lines().count() == 1 && words.iter().all(|word| text.contains(word)),
         "{words:?}: {text}"
     );
+}
+
+/// Does jobs of the work group until none comes any more, and returns their number.
+async fn do_all_jobs(node: &Node) -> usize {
+    let mut worker = node.work(&mail()).unwrap();
+    let mut done = 0;
+    while let Ok(job) = timeout(HEALED_WITHIN, worker.next()).await {
+        job.unwrap().done();
+        done += 1;
+    }
+    done
+}
+
+/// Three hosts that have the work group on their disks.
+async fn fleet_with_group() -> Fleet {
+    let fleet = Fleet::of(&[""; 3]).await;
+    let settings = GroupSettings::new(Instance::Events, [Pattern::new("letters").unwrap()]);
+    fleet.node(1).set_group(&mail(), settings).unwrap();
+    sleep(SHARED_WITHIN).await;
+    fleet
 }
 
 fn counts(all: &[Kept]) -> String {
@@ -124,10 +145,68 @@ async fn work_that_was_kept_done_or_deleted_raises_no_alert() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_node_reports_what_a_crash_or_a_new_disk_has_cost() {
+async fn a_crash_right_after_the_answer_loses_no_work_and_raises_no_alert() {
+    let mut fleet = fleet_with_group().await;
+    give_work(fleet.node(2)).await;
+    fleet.kill(&[2], Kill::Crash).await;
+    fleet.start(2).await;
+    fleet.is_one_mesh_after("a crash").await;
+    assert_eq!(fleet.node(2).later().len(), 3);
+    assert_eq!(do_all_jobs(fleet.node(1)).await, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_power_cut_of_a_quiet_host_loses_no_work_and_raises_no_alert() {
+    let mut fleet = fleet_with_group().await;
+    give_work(fleet.node(2)).await;
+    sleep(Duration::from_secs(60)).await;
+    fleet.lose_power(&[2]).await;
+    fleet.start(2).await;
+    fleet.is_one_mesh_after("a power cut").await;
+    assert_eq!(fleet.node(2).later().len(), 3);
+    assert_eq!(do_all_jobs(fleet.node(1)).await, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_crash_has_left_unsynced_survives_a_later_power_cut() {
+    let mut fleet = fleet_with_group().await;
+    give_work(fleet.node(2)).await;
+    fleet.kill(&[2], Kill::Crash).await;
+    fleet.start(2).await;
+    sleep(SHARED_WITHIN).await;
+    fleet.lose_power(&[2]).await;
+    fleet.start(2).await;
+    sleep(HEALED_WITHIN).await;
+    assert_eq!(fleet.node(2).later().len(), 3);
+    assert_eq!(do_all_jobs(fleet.node(1)).await, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_message_survives_a_power_cut_right_after_it_was_due() {
+    let mut fleet = fleet_with_group().await;
+    let node = fleet.node(2);
+    let draft = Draft::new(Topic::new("letters").unwrap(), "new");
+    let delay = Duration::from_secs(60);
+    let publish_later = async |delay| {
+        node.publish_later(Instance::Events, &draft, Due::After(delay))
+            .await
+            .unwrap()
+    };
+    publish_later(delay).await;
+    let other = publish_later(2 * delay).await;
+    sleep(delay + Duration::from_millis(100)).await;
+    // This syncs the journal of the delayed messages, long before the next sync of the spools.
+    node.cancel_later(other.id).await.unwrap();
+    fleet.lose_power(&[2]).await;
+    fleet.start(2).await;
+    assert_ne!(do_all_jobs(fleet.node(1)).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_node_reports_what_a_power_cut_or_a_new_disk_has_cost() {
     let mut fleet = Fleet::of(&[""; 3]).await;
     give_work(fleet.node(2)).await;
-    // Less than the interval at which work is counted.
+    // Less than the intervals at which work is synced and counted.
     sleep(Duration::from_millis(20)).await;
     fleet.lose_power(&[2]).await;
     fleet.start(2).await;
@@ -136,7 +215,7 @@ async fn a_restarted_node_reports_what_a_crash_or_a_new_disk_has_cost() {
     replace_disk(&mut fleet, 3);
     fleet.start(3).await;
     sleep(HEALED_WITHIN).await;
-    assert_one_alert(&fleet, 2, &["in memory", "delayed messages"]);
+    assert_one_alert(&fleet, 2, &["work groups and delays", "in the last second"]);
     assert_one_alert(&fleet, 3, &["former data directory", "not done: 20"]);
 }
 

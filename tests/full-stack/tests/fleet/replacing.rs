@@ -7,7 +7,7 @@ use bellwether::Node;
 use bellwether_full_stack::plan::WorkloadKind;
 use bellwether_full_stack::record::Record;
 use bellwether_full_stack::rng::Rng;
-use bellwether_full_stack::workloads::{Client, Copies, Workloads};
+use bellwether_full_stack::workloads::{Client, Copies, Kill, Workloads};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -28,11 +28,12 @@ const IN_STREAMS: [WorkloadKind; 6] = [
     WorkloadKind::Runs,
 ];
 /// The workloads whose data is at the node that has published it.
-const AT_PUBLISHERS: [WorkloadKind; 4] = [
+const AT_PUBLISHERS: [WorkloadKind; 5] = [
     WorkloadKind::JobsOnDisk,
     WorkloadKind::JobsInMemory,
     WorkloadKind::CapturedFromDisk,
     WorkloadKind::Delayed,
+    WorkloadKind::DelayedInMemory,
 ];
 /// Time for a program to end its request, and for its workers to begin.
 const PROGRAMS_END_WITHIN: Duration = Duration::from_millis(500);
@@ -268,7 +269,7 @@ async fn live_through_replacements(way: Way) {
     // A stream with fewer than two copies has no failover.
     run.ledgers.truncate(1);
     let lost = number(&run.ledgers[0].info(run.newest()).home);
-    run.in_streams.on_kill(run.fleet.node(lost));
+    run.in_streams.on_kill(run.fleet.node(lost), Kill::PowerCut);
     run.programs.remove(&lost);
     run.fleet.lose_power(&[lost]).await;
     sleep(HEALED_WITHIN).await;

@@ -10,6 +10,7 @@ use bellwether::later::Due;
 use bellwether::{Draft, Instance, Node, Topic};
 use bellwether_full_stack::net::Hosts;
 use bellwether_full_stack::rng::Rng;
+use bellwether_full_stack::workloads::Kill;
 use bellwether_lock::Mutex;
 use bellwether_outside::rules::Endpoint;
 use bellwether_outside::{Connection, Endpoints, Network, Pending, Settings};
@@ -112,10 +113,10 @@ impl Shop {
         left.iter().map(|kept| kept.count).sum()
     }
 
-    async fn crash(&mut self, host: usize) {
+    async fn kill(&mut self, host: usize, kill: Kill) {
         let (endpoints, uplink) = self.senders.remove(&host).unwrap();
         uplink.cut.cancel();
-        self.fleet.lose_power(&[host]).await;
+        self.fleet.kill(&[host], kill).await;
         endpoints.stop().await;
     }
 
@@ -195,7 +196,7 @@ async fn another_node_sends_as_soon_as_the_sender_has_stopped_its_endpoints() {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     Sigterm,
-    Crash,
+    Kill(Kill),
     Force,
 }
 
@@ -209,7 +210,7 @@ enum Then {
 #[tokio::test(start_paused = true)]
 async fn each_loss_of_a_webhook_or_a_delayed_message_has_an_alert() {
     let (mut shop, mut rng) = (Shop::of(3).await, Rng::of(seed(), "webhooks"));
-    let ends = [End::Sigterm, End::Crash].into_iter();
+    let ends = [End::Sigterm, End::Kill(Kill::Crash), End::Kill(Kill::PowerCut)].into_iter();
     let mut steps =
         Vec::from_iter(ends.flat_map(|end| [Then::Restart, Then::NewDisk, Then::Forget].map(|then| (end, then))));
     steps.push((End::Force, Then::Forget));
@@ -226,7 +227,7 @@ async fn each_loss_of_a_webhook_or_a_delayed_message_has_an_alert() {
             shop.fleet.node(host).retire_by_force().await.unwrap();
         }
         match end {
-            End::Crash => shop.crash(host).await,
+            End::Kill(kill) => shop.kill(host, kill).await,
             End::Sigterm | End::Force => assert!(shop.terminate(host).await > 0),
         }
         sleep(SHARED_WITHIN).await;
@@ -252,14 +253,16 @@ async fn each_loss_of_a_webhook_or_a_delayed_message_has_an_alert() {
             alerts = alerts.replacen(known, "", 1);
         }
         let event = format!("{end:?} and {then:?} of n{host}: {alerts}");
-        assert_eq!(
-            shop.lacks(&delayed),
-            (end, then) != (End::Sigterm, Then::Restart),
-            "{event}"
-        );
+        assert_eq!(shop.lacks(&delayed), then != Then::Restart, "{event}");
+        if then == Then::Restart {
+            // The last orders are over a second old, and so they are synced.
+            assert!(!shop.lacks(&orders), "{event}");
+            // A node cannot know whether a power cut has taken its last writes.
+            assert_eq!(alerts.trim().is_empty(), end != End::Kill(Kill::PowerCut), "{event}");
+        }
         assert_eq!(alerts.contains("delayed messages"), shop.lacks(&delayed), "{event}");
-        // After a crash, nobody knows whether the last jobs were done.
-        if shop.lacks(&orders) || end != End::Crash {
+        // Without the disk of a killed node, nobody knows whether its last jobs were done.
+        if shop.lacks(&orders) || then == Then::Restart || !matches!(end, End::Kill(_)) {
             assert_eq!(alerts.contains("billing"), shop.lacks(&orders), "{event}");
         }
     }
