@@ -31,7 +31,7 @@ const PROBES_DELIVERED: Duration = Duration::from_secs(3);
 const TASKS_PER_PAIR: u64 = 32;
 /// Highest number of tasks of a node by itself, such as publishing later messages, each with the task that supervises
 /// it.
-const TASKS_PER_NODE: u64 = 70;
+const TASKS_PER_NODE: u64 = 80;
 /// Highest number of tasks of a stream with its copies and branches, of the clients that use it, and of their jobs at each node.
 const TASKS_PER_STREAM: u64 = 64;
 /// Highest number of tasks of a workload at each node: its streams, work groups, clients and workers.
