@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bellwether_client::Client;
-use bellwether_tests::deadline::{patiently, soon, until};
+use bellwether_tests::deadline::{patiently, soon};
 use bellwether_tests::environment::is_soak;
 use bellwether_tests::program::{self, Finished};
 use bellwether_tests::{Lab, Process, memory};
@@ -124,38 +124,46 @@ async fn jobs_that_wait_take_no_memory() {
     assert!(more < jobs * PAYLOAD_BYTES as u64 / 2, "{more} bytes");
 }
 
-/// Goal: with default settings, only a crash loses jobs, and never in silence. Method: a node with a group in memory is
-/// stopped, killed, and stopped while it cannot write.
+/// Goal: with default settings, neither a stop nor a crash loses a job or a delayed message. Method: the node is killed right
+/// after each answer.
 #[tokio::test]
-async fn jobs_in_memory_survive_a_stop_and_their_loss_is_reported() {
+async fn jobs_of_an_instance_in_memory_survive_a_stop_and_each_crash() {
     let lab = Lab::default();
     let mut node = lab.node("a").start().await;
-    let created = node.run("groups set mail events letters:*").await;
-    created.expect(0, &["kept in memory", "a crash loses"]);
-    node.run("pub events letters:new kept").await.expect(0, &[]);
+    node.run("groups set mail events letters:*").await.expect(0, &[]);
+    node.run("pub events letters:new stopped").await.expect(0, &[]);
     assert_eq!(node.terminate().await, 0);
+    for query in ["", "?delay=1", "", "?delay=1"] {
+        let mut node = lab.node("a").start().await;
+        let request = format!("POST /v1/publish/events/letters:new{query} {{}}");
+        assert!(node.client().await.call(&request).await.status.is_success());
+        node.kill().await;
+    }
 
+    let node = lab.node("a").with_integration().start().await;
+    patiently("all jobs wait", async || {
+        node.ask("groups show mail").await["pending"] == 5
+    })
+    .await;
+    assert_eq!(node.ask("groups show mail").await["deleted"], 0);
+    node.run("work mail --count 5 --command cat").await.expect(0, &[]);
+    assert!(!node.ask("alerts").await.to_string().contains("lost"));
+}
+
+/// Goal: a stop that loses jobs says so. Method: a file takes the place of the spools.
+#[tokio::test]
+async fn a_stop_that_cannot_write_its_jobs_fails() {
+    let lab = Lab::default();
     let mut node = lab.node("a").start().await;
-    let has = async |node: &Process, field: &str, count: u64| node.ask("groups show mail").await[field] == count;
-    patiently("the job waits", async || has(&node, "pending", 1).await).await;
-    node.run("pub events letters:new lost").await.expect(0, &[]);
-    let waiting = find_folder(lab.folder(), "waiting").expect("the job is on disk");
-    let is_noted = || fs::read_dir(&waiting).is_ok_and(|files| files.flatten().filter(has_content).count() == 2);
-    until("the other job is noted", is_noted).await;
-    node.kill().await;
-
-    let mut node = lab.node("a").with_integration().start().await;
-    assert!(has(&node, "deleted", 1).await);
-    let is_raised = async || node.ask("alerts").await.to_string().contains("work groups: mail (1)");
-    patiently("there is an alert", is_raised).await;
-    node.run("groups rewind mail now").await.expect(0, &[]);
-    patiently("nothing waits", async || has(&node, "pending", 0).await).await;
-    let doctor = node.run("doctor").await;
-    assert!(doctor.stdout.contains("for work groups: mail (1)"), "{doctor:?}");
-
-    node.run("pub events letters:new unwritten").await.expect(0, &[]);
-    fs::rename(&waiting, waiting.with_extension("moved")).expect("it is there");
-    fs::write(&waiting, "a file in place of the folder").expect("the name is free");
+    for group in ["mail", "print"] {
+        let command = format!("groups set {group} events {group}:*");
+        node.run(&command).await.expect(0, &[]);
+    }
+    node.run("pub events mail:new written").await.expect(0, &[]);
+    let spools = find_folder(lab.folder(), "spools").expect("the job is on disk");
+    fs::rename(&spools, spools.with_extension("moved")).expect("it is there");
+    fs::write(&spools, "a file in place of the folder").expect("the name is free");
+    node.run("pub events print:new unwritten").await.expect(0, &[]);
     node.run("drain").await.expect(1, &["up to 1 waiting messages"]);
     assert_eq!(node.exit_code().await, 1);
 }
@@ -195,10 +203,6 @@ async fn a_dead_letter_of_a_queue_survives_a_crash() {
     patiently("it is sent again", async || client.call(&again).await.status == 200).await;
     let jobs = a.client().await.call(take).await.json();
     assert_eq!(jobs[0]["message"]["topic"], "parcels:new", "{jobs}");
-}
-
-fn has_content(file: &fs::DirEntry) -> bool {
-    file.metadata().is_ok_and(|file| file.len() > 0)
 }
 
 /// A folder with this name, at any depth.

@@ -140,3 +140,87 @@ async fn a_room_is_watched_from_a_node_of_the_other_release() {
         );
     }
 }
+
+/// The node of the last release stops twice with messages for an absent home and for a group without workers.
+#[tokio::test]
+async fn what_the_last_release_has_saved_at_its_stops_is_delivered_once() {
+    let Some(earlier) = last_release() else { return };
+    let lab = Lab::default();
+    let mut home = lab.node("home").start().await;
+    let mut shop = lab.node("shop").program(&earlier).seed(home.mesh()).start().await;
+    wait_until_linked(&[&home, &shop]).await;
+    home.run("streams create orders events orders:* --copies 0")
+        .await
+        .expect(0, &[]);
+    shop.run("groups set mail events orders:*").await.expect(0, &[]);
+    eventually("it knows the stream", async || {
+        shop.run("streams show orders").await.code == Some(0)
+    })
+    .await;
+    home.terminate().await;
+    for number in 1..=2 {
+        let publish = format!("pub events orders:{number} {number}");
+        shop.run(&publish).await.expect(0, &[]);
+        shop.terminate().await;
+        shop = lab.node("shop").program(&earlier).start().await;
+    }
+    shop.terminate().await;
+
+    lab.node("shop").start().await.kill().await;
+    let shop = lab.node("shop").start().await;
+    let home = lab.node("home").seed(shop.mesh()).start().await;
+    assert_eq!(captured(&home, 2).await, [1, 2]);
+    let jobs = shop.run("work mail --count 2 --command cat").await;
+    jobs.expect(0, &[]);
+    eventually("no job is left", async || {
+        shop.ask("groups show mail").await["pending"] == 0
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_stream_gets_the_messages_of_a_restarted_node_of_the_other_release() {
+    let Some(earlier) = last_release() else { return };
+    tokio::join!(
+        publish_while_home_is_away(&earlier, "old", "new"),
+        publish_while_home_is_away(&earlier, "new", "old")
+    );
+}
+
+async fn publish_while_home_is_away(earlier: &Path, of_home: &str, of_shop: &str) {
+    let lab = Lab::default();
+    let mut home = node(&lab, of_home, earlier).start().await;
+    let mut shop = node(&lab, of_shop, earlier).seed(home.mesh()).start().await;
+    wait_until_linked(&[&home, &shop]).await;
+    home.run("streams create orders events orders:* --copies 0")
+        .await
+        .expect(0, &[]);
+    eventually("it knows the stream", async || {
+        shop.run("streams show orders").await.code == Some(0)
+    })
+    .await;
+    shop.run("pub events orders:1 1").await.expect(0, &[]);
+    captured(&home, 1).await;
+    home.terminate().await;
+    for topic in ["other 0", "orders:2 2", "other 0", "orders:3 3"] {
+        shop.run(&format!("pub events {topic}")).await.expect(0, &[]);
+    }
+    shop.terminate().await;
+    let shop = node(&lab, of_shop, earlier).start().await;
+    shop.run("pub events orders:4 4").await.expect(0, &[]);
+    let home = node(&lab, of_home, earlier).seed(shop.mesh()).start().await;
+    assert_eq!(captured(&home, 4).await, [1, 2, 3, 4], "at the {of_home} home");
+}
+
+/// Waits until the stream `orders` has this many messages, and returns the numbers in their topics.
+async fn captured(home: &Process, count: usize) -> Vec<u64> {
+    patiently("the stream has all", async || {
+        let page = home.client().await.get("/v1/streams/orders/messages").await.json();
+        let messages = page["messages"].as_array().filter(|all| all.len() >= count)?;
+        let topics = messages.iter().map(|read| read["message"]["topic"].as_str().unwrap());
+        Some(Vec::from_iter(
+            topics.map(|topic| topic["orders:".len()..].parse().unwrap()),
+        ))
+    })
+    .await
+}

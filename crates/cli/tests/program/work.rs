@@ -84,7 +84,6 @@ fn work_that_waits_for_a_lost_node_does_not_end_as_if_all_were_done() {
     let mut worker = bellwether(&[&["--node", &node.url, "work", "mail"], &topics[..]].concat());
     let mut worker = worker.stderr(Stdio::piped()).spawn().unwrap();
     let mut log = lines_of(worker.stderr.take());
-    assert!(log.next().unwrap().ends_with("survive a clean stop, but no crash"));
     assert_eq!(log.next().unwrap(), "working on `mail`");
     drop(node);
     assert!(log.next().unwrap().ends_with("trying until it is back"));
@@ -117,7 +116,6 @@ fn on_sigterm_a_command_that_runs_may_end() {
         .spawn()
         .unwrap();
     let mut log = lines_of(worker.stderr.take());
-    assert!(log.next().unwrap().ends_with("survive a clean stop, but no crash"));
     assert_eq!(log.next().unwrap(), "working on `mail`");
     node.run(&["pub", "events", "letters:new", "one"]).output();
     wait_for(&started);

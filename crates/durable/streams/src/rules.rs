@@ -40,7 +40,6 @@ mod name;
 mod number_set;
 mod numbering;
 pub mod outlook;
-mod overlap;
 mod owners;
 pub(crate) mod patience;
 pub(crate) mod placement;
@@ -69,7 +68,6 @@ pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_IDS
 pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};
 pub(crate) use self::number_set::NumberSet;
 pub use self::numbering::{Expect, Newest, Numbering, WrongVersion};
-pub use self::overlap::overlap;
 pub use self::position::{Lineage, Removal};
 pub(crate) use self::problems::{Examined, Measured, Outage, Space};
 pub use self::problems::{ProblemKind, ProblemLevel, StreamProblem};
@@ -85,3 +83,4 @@ pub use self::settings::{
     WhenFull,
 };
 pub use self::usage::{Limit, Usage};
+pub use bellwether_message::overlap;

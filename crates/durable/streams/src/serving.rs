@@ -11,6 +11,7 @@ mod for_copies;
 mod giving_way;
 mod keeper;
 mod mending;
+mod missed;
 mod moving;
 mod outages;
 mod parting;

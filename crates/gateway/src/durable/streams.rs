@@ -11,7 +11,7 @@ use bellwether::Pattern;
 use bellwether::audit::{Change, changed_fields};
 use bellwether::streams::{
     Additions, Bucket, Keeps, Protections, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName,
-    StreamProblem, StreamSettings, Streams,
+    StreamProblem, StreamSettings, Streams, overlap,
 };
 use bellwether::{Node, NodeId};
 use bellwether_delivery::{Reason, Refusal, pattern_warning};
@@ -138,7 +138,7 @@ list_routes! {
     /// ?through count (4711) - only up to this number
     /// ?damaged boolean - only the messages that the disk has damaged and no copy has: accepts their loss
     /// 200 {stream: text, purged: count, may_remain_in?: Remainder[]} - the number of messages that were removed
-    /// Remainder = {kind: 'backlog'|'instance'|'history'|'dead_letters'|'process', name: text}
+    /// Remainder = {kind: 'backlog'|'instance'|'history'|'spool'|'dead_letters'|'process', name: text}
     DELETE "/v1/streams/{stream}/messages" purge_stream = purge, with STREAM_NAME,
         errors BadQuery BadPattern BadField UnknownStream HomeAway StreamLost StreamConflict TooFewCopies TooManyPurges StorageFailed Stopping;
 }
@@ -445,9 +445,17 @@ pub(crate) fn add_remainders(api: &Api, stream: &StreamInfo, answer: &mut Value)
             .may_be_in_history(instance)
             .then(|| remainder("history", &instance)),
     );
-    let groups = node.groups().into_iter();
-    let groups = groups.filter(|(_, group)| group.stream.as_ref() == Some(&stream.name));
-    all.extend(groups.map(|(name, _)| remainder("dead_letters", &name)));
+    let is_captured = |pattern| stream.settings.patterns.iter().any(|own| overlap(own, pattern));
+    let groups = node.groups();
+    for (name, group) in &groups {
+        let has_spool = group.stream.is_none() && group.instance == instance && !node.is_on_disk(instance);
+        if has_spool && group.patterns.iter().any(is_captured) {
+            all.push(remainder("spool", name));
+        }
+        if group.stream.as_ref() == Some(&stream.name) {
+            all.push(remainder("dead_letters", name));
+        }
+    }
     let processes = node.processes().list().into_iter();
     let processes = processes.filter(|process| process.settings.stream == stream.name);
     all.extend(processes.map(|process| remainder("process", &process.log.name)));

@@ -59,11 +59,11 @@ const GROUPS: [Metric<GroupFigures>; 9] = metrics! {
     bellwether_group_redelivered_total: |group| group.redelivered;
     /// Messages that became dead letters.
     bellwether_group_dead_letters_total: |group| group.dead;
-    /// Messages that were deleted by retention before they were done, at most, and those noted before a crash.
+    /// Messages that retention has deleted or a spool has missed before they were done, at most.
     bellwether_group_deleted_messages_total: |group| group.deleted;
     /// Age of the oldest message that is not done; 0 if all are.
     bellwether_group_oldest_seconds: |group| group.oldest.map_or(0.0, age);
-    /// How near that message is to being deleted by retention, from 0 to 1.
+    /// How near that message is to being deleted by retention, or its spool to being full, from 0 to 1.
     bellwether_group_retention_used_ratio: |group| group.retention_used.unwrap_or(0.0);
     /// Workers of the group on this node.
     bellwether_group_workers: |group| group.workers;

@@ -45,6 +45,7 @@ mod services;
 mod sessions;
 mod socket;
 mod socket_access;
+mod spools;
 mod streams;
 mod subscribe;
 mod subsystems;

@@ -266,8 +266,15 @@ async fn a_stream_is_read_in_pages_and_purged() {
         .await;
     mixed.expect_error("400 bad_query", "leave out");
     assert_eq!(numbers(&mut client, "").await, ["2", "3", "4"]);
+    for (group, pattern) in [("billing", "orders:2"), ("mail", "letters:*")] {
+        let settings = json!({"instance": "events", "patterns": [pattern]});
+        client.call(&format!("PUT /v1/groups/{group} {settings}")).await;
+    }
     let purged = client.call("DELETE /v1/streams/orders/messages").await;
-    assert_eq!(purged.json()["purged"], 3);
+    let remainders = json!([backlog[0], {"kind": "spool", "name": "billing"}]);
+    purged
+        .json()
+        .assert_has(json!({"purged": 3, "may_remain_in": remainders}));
     assert!(numbers(&mut client, "").await.is_empty());
     let refused = "
         GET /v1/streams/orders/messages?after=last              | 400 bad_query   | the number of a message

@@ -165,20 +165,13 @@ async fn groups_are_resources_and_their_dead_letters_can_be_sent_again() {
     deleted.expect_error("404 unknown_group", "`mail`");
 }
 
-/// The first item for a worker that has created its group in memory, without the warning that it must have.
-fn without_warning(mut started: Value) -> Value {
-    let warning = started.as_object_mut().unwrap().remove("warning").unwrap();
-    assert!(warning.as_str().unwrap().contains("a crash loses"), "{warning}");
-    started
-}
-
 #[tokio::test]
 async fn a_stream_holds_its_capacity_and_hands_back_what_is_not_answered() {
     let server = TestServer::start().await;
     let path = "/v1/work/mail?capacity=2&pattern=events/orders:*";
     let mut jobs = server.client().await.open_path(path).await;
     assert_eq!(
-        without_warning(jobs.next_json().await["started"].take()),
+        jobs.next_json().await["started"],
         json!({"group": "mail", "capacity": 2, "ack_wait_ms": 30_000})
     );
     let [_, _, id] = ["a", "b", "c"].map(|text| server.publish(Instance::Events, "orders:1", text));
@@ -220,7 +213,7 @@ async fn a_socket_works_on_groups_beside_its_subscriptions() {
     let mut socket = Socket::connect(server.addr).await;
     let work = json!({"op": "work", "id": "w", "group": "mail", "patterns": ["events/orders:*"]});
     assert_eq!(
-        without_warning(socket.ask(&work).await),
+        socket.ask(&work).await,
         json!({"op": "started", "id": "w", "group": "mail", "ack_wait_ms": 30_000})
     );
     let unknown = socket.ask(&json!({"op": "work", "id": "x", "group": "none"})).await;

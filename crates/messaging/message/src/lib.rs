@@ -14,6 +14,7 @@ mod later;
 mod message_id;
 mod node_id;
 mod order_key;
+mod overlap;
 mod pattern;
 mod severity;
 mod timestamp;
@@ -83,6 +84,7 @@ pub use self::node_id::{LabelEnd, MAX_NODE_ID_BYTES, MAX_NODE_LABEL_BYTES, NodeI
 pub use self::on_demand::{OnDemand, SharedDefault};
 pub use self::open::{MAX_BODY_BYTES, Opener, Verified, VerifyError};
 pub use self::order_key::{OrderKey, OrderKeyError};
+pub use self::overlap::overlap;
 pub use self::pattern::Pattern;
 pub use self::publisher_headers::{EXPIRES_AT, IDEMPOTENCY_KEY, LONG_SUBJECT, NATS_MESSAGE_ID, USER, USER_DATA_PREFIX};
 pub use self::seal::{Absorbed, FrameKind, SealError, Sealer};

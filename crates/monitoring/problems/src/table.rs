@@ -440,10 +440,10 @@ table! {
     /// The oldest job of a work group has used much of its retention.
     JobsAtRisk = "jobs_at_risk": Row::without_alert(Mesh, Warning,
             "`workers_absent` and `jobs_deleted` tell of its usual cause, and of its result")
-        .doctor(Check::Groups, Level::BySeverity, "what is deleted by retention is never worked on")
+        .doctor(Check::Groups, Level::BySeverity, "at the limit, retention deletes jobs, or their spool takes no more")
         .prometheus(&["GroupBehind"])
         .remedy("bellwethergroupbehind",
-            "start more workers, or raise `retain_bytes` and `retain_age_s`, or the backlog, of the instance");
+            "start more workers, or raise `retain_bytes` of the instance, and `retain_age_s` if it is on disk");
     /// A work group has dead letters.
     DeadLetters = "dead_letters": Row::without_alert(Mesh, Warning,
             "each dead letter is a message to which programs can subscribe")

@@ -9,6 +9,7 @@ mod headers;
 mod jetstream;
 mod limits;
 mod mesh;
+mod spools;
 mod test_server;
 mod tls;
 mod wire;

@@ -29,6 +29,9 @@ pub(crate) struct Inventory {
     is_ephemeral: bool,
     /// Whether it was taken at a clean stop. Then its numbers are exact.
     pub(crate) is_final: bool,
+    /// Whether it is final, and the disk has not taken some of the work. Earlier releases saved what they counted as in memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_unwritten: bool,
     pub(crate) items: Vec<Item>,
 }
 
@@ -145,6 +148,7 @@ impl Node {
             zone: self.mesh().and_then(|mesh| mesh.zone().cloned()),
             is_ephemeral: self.mesh().is_some_and(|mesh| mesh.is_ephemeral(self.id())),
             is_final,
+            has_unwritten: is_final && items.iter().any(|item| item.in_memory > 0),
             items,
         }
     }

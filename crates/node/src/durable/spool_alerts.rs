@@ -91,8 +91,9 @@ fn filling_up(node: &Node, spool: &SpoolFigures) -> Problem {
 fn missed_by_stream(node: &Node, spool: &SpoolFigures) -> Problem {
     let SpoolFigures { consumer, missed, .. } = spool;
     let own = node.id();
-    let words =
-        format!("{consumer} loses messages: {own} has had no space for {missed} that were published on its topics");
+    let words = format!(
+        "{consumer} loses messages: {own} has had no space for up to {missed} that were published on its topics"
+    );
     let remedy = format!("{}; then publish them again", consumer.remedy());
     let context = json!({"node": own, "groups": 0, "stream": &*consumer.name, "messages": missed, "remedy": remedy});
     let subject = format!("{own}:{}:{}", node.epoch(), consumer.name);

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bellwether_config::{Config, Origin, host_name};
 use bellwether_message::{Instance, NodeId};
+use bellwether_store::spool::SpoolFolder;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{OsDisk, layout, replace_file};
 
@@ -144,8 +145,13 @@ fn names_of_folders(directory: &Path, config: &Config) -> Vec<StoredName> {
 
 fn has_data(directory: &Path, name: &NodeId) -> bool {
     let feeds = Instance::ALL.map(|instance| layout::folder(directory, instance, name));
+    let spools = Instance::ALL.map(|instance| SpoolFolder::path_of(directory, instance, name));
     let has_files = |folder: &PathBuf| fs::read_dir(folder).is_ok_and(|mut files| files.next().is_some());
-    feeds.iter().chain(&states(directory, name)).any(has_files)
+    feeds
+        .iter()
+        .chain(&spools)
+        .chain(&states(directory, name))
+        .any(has_files)
 }
 
 /// The folders of a node besides its feeds.

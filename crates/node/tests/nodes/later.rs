@@ -211,7 +211,7 @@ async fn a_message_in_memory_survives_a_clean_stop() {
     let accepted = a
         .publish_later(Instance::Events, &keyed("waits"), Due::After(HOUR))
         .await;
-    assert!(!lab.folder().join("a/later").exists());
+    assert!(lab.folder().join("a/later").exists());
     a.shutdown().await;
     let a = lab.start("a", &[]).await;
     assert_eq!(waiting(&a), ["waits"]);

@@ -6,6 +6,7 @@ mod in_memory;
 mod over;
 mod pauses;
 mod queues;
+mod spools;
 mod storage;
 mod streams;
 
@@ -188,7 +189,7 @@ async fn a_group_that_is_behind_counts_and_gets_all_that_match() {
 
 /// The others leave the node's memory before the group's task runs.
 #[tokio::test]
-async fn only_messages_that_match_count_as_missed() {
+async fn jobs_arrive_and_other_messages_do_not_count_as_missed() {
     let lab = Lab::default();
     let node = lab.builder("a").instance(EVENTS, |events| events.backlog_messages = 2);
     let node = node.start().await.unwrap();
@@ -199,10 +200,11 @@ async fn only_messages_that_match_count_as_missed() {
         expect(&mut worker, text).await;
     }
     assert_eq!(node.group_figures()[&group].deleted, 0);
-    publish(&node, "orders:1", "missed");
+    publish(&node, "orders:1", "spooled");
     publish_among_others(&node, 500, "last");
+    expect(&mut worker, "spooled").await;
     expect(&mut worker, "last").await;
-    assert_eq!(node.group_figures()[&group].deleted, 1);
+    assert_eq!(node.group_figures()[&group].deleted, 0);
     node.shutdown().await;
 }
 

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use super::clients::Clients;
-use super::driver::{Alert, check};
+use super::driver::check;
 use super::faulty_host::FaultyHost;
 use super::stage::Stage;
 use crate::processes::checks::{Site, mock_systemctl};
@@ -229,14 +229,13 @@ pub(super) async fn one_has_an_old_token(mut stage: Stage) {
 }
 
 pub(super) async fn leave_jobs_undone(mut stage: Stage) {
-    stage.configure(
-        "a",
-        "instances.logging.backlog_messages = 4\ninstances.audit.retain_messages = 6000",
-    );
+    let settings = "instances.logging = {backlog_bytes = '4MiB', retain_bytes = '16MiB'}
+        instances.audit.retain_messages = 6000";
+    stage.configure("a", settings);
     stage.join("w a").await;
     // The first step cannot be undone, and the second finds no worker.
     let commands = r#"groups set billing events orders
-        pub events orders lost
+        pub events orders unsynced
         streams create shop audit shop:* --home a
         processes set checkout {"stream":"shop","start":"placed","steps":[{"name":"charge"},{"name":"ship","within":"1s"}]}
         streams append shop shop:1 --expect any --event placed {}
@@ -244,22 +243,23 @@ pub(super) async fn leave_jobs_undone(mut stage: Stage) {
         groups set mail audit mails
         pub audit mails waiting"#;
     stage.run("a", commands).await;
-    // By then, the node has noted on disk that a job waits.
-    Alert::raised(stage.node("w"), "workers_absent:billing").await;
     stage.kill("a").await;
+    // The host has lost its power.
+    std::fs::write(stage.data_dir("a").join("spools/unsynced"), "another boot").unwrap();
     stage.join("a").await;
 
-    let lines = stage.lab.write("lines", &"{}\n".repeat(5000));
     stage.run("a", "groups set index logging lines").await;
-    for instance in ["logging", "audit"] {
+    let long_lines = format!("\"{}\"\n", "x".repeat(100_000)).repeat(200);
+    for (instance, lines) in [("logging", long_lines), ("audit", "{}\n".repeat(5000))] {
+        let lines = stage.lab.write("lines", &lines);
         stage
             .run("a", &format!("pub {instance} lines --lines {}", lines.display()))
             .await;
     }
     let epoch = stage.node("a").epoch().await;
     let keys = format!(
-        "workers_absent:mail process_stuck:checkout work_lost:a:{epoch} jobs_deleted:index
-        jobs_at_risk:mail"
+        "workers_absent:mail process_stuck:checkout work_lost:a:{epoch}:unsynced jobs_deleted:index
+        jobs_at_risk:mail spool_filling:a:group:index"
     );
     check(&mut stage, &keys, async |stage| {
         stage.run("w", "groups delete index").await;

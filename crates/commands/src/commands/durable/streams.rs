@@ -445,6 +445,7 @@ pub(super) fn warn_of_remainders(answer: &Value) {
             Some("backlog") => format!("the backlog of the instance `{name}`, until its retention ends"),
             Some("instance") => format!("the files of the instance `{name}`, until its retention ends"),
             Some("history") => format!("the history of the instance `{name}` and its copies, for up to eight days"),
+            Some("spool") => format!("the spools of the group `{name}`, until it has done their messages"),
             Some("dead_letters") => format!("dead letters of the group `{name}`"),
             Some("process") => format!("the log of the process `{name}`, as long as it keeps their runs"),
             _ => format!("`{name}`"),

@@ -124,7 +124,7 @@ impl Bridge {
         self.reached(Phase::Live).await;
     }
 
-    /// Waits until a published message is in the stream. Returns false if that takes too long.
+    /// Waits until a published message is in the stream. Returns false if that takes too long, or the bridge has finished.
     pub(crate) async fn captured(&self, message: &MessageId) -> bool {
         let mut changes = self.has_captured.subscribe();
         let is_captured = || {
@@ -133,7 +133,13 @@ impl Bridge {
             feed.is_some_and(|feed| (feed.epoch, feed.seq) >= (message.epoch, message.seq))
         };
         let waiting = async { while !is_captured() && changes.changed().await.is_ok() {} };
-        timeout(CAPTURED_WITHIN, waiting).await.is_ok()
+        let mut state = self.state.subscribe();
+        tokio::select! {
+            biased;
+            _ = timeout(CAPTURED_WITHIN, waiting) => {}
+            _ = state.wait_for(|state| *state >= Phase::Finished) => {}
+        }
+        is_captured()
     }
 
     /// Stores the progress. Returns up to which numbers it covers what was published and what was captured; `None` if it

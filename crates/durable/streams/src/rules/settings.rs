@@ -8,7 +8,7 @@ use bellwether_message::{Instance, Pattern, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::rules::additions::Additions;
-use crate::rules::overlap::overlap;
+use crate::rules::overlap;
 
 /// Maximum number of patterns of a stream.
 pub const MAX_STREAM_PATTERNS: usize = 256;

@@ -5,51 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bellwether_broker::{Consumer, Delivery, Gap, GapCause, SubscribeError};
+use bellwether_broker::{Consumer, Delivery, GapCause, SubscribeError};
 use bellwether_mesh::{CompleteSubscription, Received, ReplayFrom, on_disk, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, MessageId, NodeId, Pattern, Timestamp};
+use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, NodeId, Pattern, Timestamp};
 use tokio::time::sleep;
 
 use super::bridging::PAUSE;
+use super::missed::Missed;
 use crate::log::{Answered, Phase, StoredPosition, Stream, Waiting};
 use crate::requests::{APPENDED_AS, Append, MISSED_BEFORE, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
 use crate::rules::{Expect, KEY_WINDOW, StreamName};
 
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
-
-/// For each node, the seqs that it has lost or missed for this stream. Its next message tells the readers.
-#[derive(Debug, Default)]
-struct Missed {
-    open: BTreeMap<NodeId, String>,
-    /// The messages of the present batch that follow such seqs, by their ids.
-    told: Vec<(MessageId, String)>,
-}
-
-impl Missed {
-    fn on_gap(&mut self, gap: &Gap) {
-        let Gap {
-            source, first, last, ..
-        } = gap;
-        let seqs = format!("{}/{}/{first}-{last}", source.node, source.epoch);
-        // Of several gaps in a row, the first says from where on messages are missing.
-        self.open.entry(source.node.clone()).or_insert(seqs);
-    }
-
-    /// The header for a message that is added to the stream.
-    fn before(&mut self, message: &Envelope) -> Option<String> {
-        let index = self.told.iter().position(|(id, _)| *id == message.id())?;
-        Some(self.told.swap_remove(index).1)
-    }
-
-    fn on_message(&mut self, message: &Envelope) {
-        if !self.open.is_empty() && appended_as(message).is_none() {
-            let seqs = self.open.remove(&message.source().node);
-            self.told.extend(seqs.map(|seqs| (message.id(), seqs)));
-        }
-    }
-}
 
 /// Adds the messages that are published on the topics of the stream.
 pub(super) async fn capture(stream: &Arc<Stream>) {
@@ -179,7 +148,9 @@ async fn read_topics(
                         is_new || patterns.iter().any(|pattern| pattern.receives(message.topic()))
                     });
                     if is_wanted {
-                        missed.on_message(&message);
+                        if missed.has_gaps() && appended_as(&message).is_none() {
+                            missed.on_message(&message);
+                        }
                         messages.push(message);
                     }
                 }
@@ -251,7 +222,7 @@ async fn add_captured(stream: &Arc<Stream>, messages: &[Envelope], missed: &mut 
         append
     });
     let published = published.collect();
-    missed.told.clear();
+    missed.on_added();
     add_all(stream, published).await
 }
 

@@ -76,7 +76,7 @@ impl Broker {
         Some(Spool::new(self.spools().clone(), id, instance))
     }
 
-    /// The spool of the stream that has exactly these patterns, if it holds anything.
+    /// The spool of a stream that has topics of these patterns, if it holds anything.
     pub fn spool_of_stream(&self, instance: Instance, patterns: &[Pattern]) -> Option<Spool> {
         let id = self.spools().lock().find_stream(instance, patterns)?;
         Some(Spool::new(self.spools().clone(), id, instance))

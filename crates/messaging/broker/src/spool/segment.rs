@@ -109,10 +109,15 @@ impl Segment {
                 // The file may be readable later, and then shows where it ends.
                 None if read.is_none() => u64::from(u32::MAX) + file.first.seq,
                 None => {
-                    let last = decoded().map(|record| record.last).max();
+                    let mut last = file.first.seq - 1;
+                    let mut holes = 0;
+                    for record in decoded() {
+                        holes += usize::from(record.first > last + 1);
+                        last = last.max(record.last);
+                    }
                     // Readers learn of a damaged end by one seq that is lost.
-                    let is_damaged = read.as_ref().is_some_and(|read| read.is_damaged);
-                    last.unwrap_or(file.first.seq - 1) + u64::from(is_damaged)
+                    let is_end_damaged = read.as_ref().is_some_and(|read| read.damaged_parts > holes);
+                    last + u64::from(is_end_damaged)
                 }
             };
             let mut segment = Self::new(file.first, last, Content::Missed);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bellwether_message::{Epoch, Instance, Pattern, Place};
+use bellwether_message::{Epoch, Instance, Pattern, Place, overlap};
 
 use super::consumer::{Consumer, ConsumerKind, SpoolFigures};
 use super::limits::{Limits, Progressing, Room, Usage};
@@ -163,16 +163,17 @@ impl Table {
         self.ids.get(&(instance, folder.into())).copied()
     }
 
-    /// The spool of the stream that has exactly these patterns.
+    /// The spool of a stream that has topics of these patterns. A stream with exactly these patterns comes first.
     pub(crate) fn find_stream(&self, instance: Instance, patterns: &[Pattern]) -> Option<SpoolId> {
-        let is_meant = |entry: &Entry| {
-            entry.instance == instance
-                && entry.kind() == Some(ConsumerKind::Stream)
-                && patterns.iter().all(|pattern| entry.patterns.contains(pattern))
-                && entry.patterns.iter().all(|pattern| patterns.contains(pattern))
+        let is_wanted = |own: &Pattern| patterns.iter().any(|pattern| overlap(own, pattern));
+        let has_topics = |entry: &Entry| {
+            let is_of_stream = entry.instance == instance && entry.kind() == Some(ConsumerKind::Stream);
+            is_of_stream && entry.patterns.iter().any(is_wanted)
         };
-        let mut holding = self.holding.iter().copied();
-        holding.find(|id| self.spools.get(id).is_some_and(is_meant))
+        let holding = self.holding.iter().filter_map(|id| Some((*id, self.spools.get(id)?)));
+        let candidates = holding.filter(|(_, entry)| has_topics(entry));
+        let (id, _) = candidates.min_by_key(|(_, entry)| entry.patterns != patterns)?;
+        Some(id)
     }
 
     /// Whether a replay of this instance may have to read a file.

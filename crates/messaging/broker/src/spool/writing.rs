@@ -28,8 +28,8 @@ pub trait SpoolFiles: fmt::Debug + Send + Sync {
 pub struct SpoolRecords {
     /// The intact records, in order.
     pub intact: Vec<Vec<u8>>,
-    /// Whether the file has anything else.
-    pub is_damaged: bool,
+    /// Number of the places at which the file has anything else.
+    pub damaged_parts: usize,
 }
 
 /// One round of the writer. The files are deleted first, because a new one may have the same name.

@@ -130,7 +130,7 @@ impl SpoolFiles for SpoolFolder {
         match format::read(&*self.disk, &path) {
             Ok(content) => Ok(SpoolRecords {
                 // A file without a header has never had a record.
-                is_damaged: content.unread.parts > 0,
+                damaged_parts: content.unread.parts,
                 intact: content.records,
             }),
             Err(err) if is_passing(&err) || err.kind() == ErrorKind::NotFound => Err(err),
@@ -139,7 +139,7 @@ impl SpoolFiles for SpoolFolder {
                 tracing::error!(file = %path.display(), %err, "cannot read messages that wait for a stream or work group");
                 Ok(SpoolRecords {
                     intact: Vec::new(),
-                    is_damaged: true,
+                    damaged_parts: 1,
                 })
             }
         }

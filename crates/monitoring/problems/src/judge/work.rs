@@ -47,7 +47,7 @@ fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
     for (name, sum) in groups {
         if let Some(used) = sum.retention_used.filter(|used| *used >= RETENTION_WARNING) {
             let words = format!(
-                "the oldest message of the work group {name} has used {:.0} % of its retention",
+                "the messages of the work group {name} have used {:.0} % of their retention",
                 used * 100.0
             );
             let severity = if used >= RETENTION_ERROR {

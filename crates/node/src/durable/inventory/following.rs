@@ -111,7 +111,7 @@ impl Follower {
             if !broker.earlier_epochs().any(|earlier| earlier == epoch) {
                 inventory.items.retain(|item| !item.has_copies);
                 raise_work_lost(node, Loss::NewDisk, &inventory);
-            } else if !inventory.is_final && !has_stopped {
+            } else if inventory.has_unwritten || (!inventory.is_final && !has_stopped) {
                 // An earlier release has noted better numbers for its jobs.
                 let is_tallied = |item: &Item| item.is_of_group() && !node.groups_state().lost_in_crash().is_empty();
                 inventory.items.retain(|item| item.in_memory > 0 && !is_tallied(item));

@@ -94,11 +94,13 @@ async fn clean_stops_lose_no_job_and_repeat_none() {
         assert_eq!((text(&job).as_str(), job.delivery()), expected);
         job.done();
     }
-    let has_files = || has_file(&disk, "/waiting/events") || has_file(&disk, "/states/");
-    until("the files are deleted", || !has_files()).await;
+    until("the files of earlier epochs are deleted", || {
+        disk.files().keys().filter(|path| path.ends_with(".spool")).count() <= 2
+    })
+    .await;
     assert!(node.group_figures().values().all(|figures| figures.deleted == 0));
     node.shutdown().await;
-    assert!(!has_files() && !has_file(&disk, "/waiting/"));
+    assert!(!has_file(&disk, "/spools/"));
 }
 
 #[tokio::test]
@@ -149,20 +151,22 @@ async fn a_stop_reports_what_a_full_disk_does_not_take() {
     let (lab, disk) = (Lab::default(), RecordedDisk::default());
     let node = on(&lab, &disk).start().await.unwrap();
     let group = create(&[&node], "billing", settings("t:*")).await;
+    publish(&node, "t:x", "written");
+    node.all_stored(EVENTS).await.unwrap();
+    until("the group is stored", || has_file(&disk, "/states/")).await;
+    disk.set_full(true);
     publish(&node, "t:x", "one");
     publish(&node, "t:x", "two");
-    until("they are noted", || has_file(&disk, "/waiting/tally")).await;
-    disk.set_full(true);
     node.shutdown().await;
     assert_eq!(node.lost_at_stop(), 2);
     disk.set_full(false);
     let node = on(&lab, &disk).start().await.unwrap();
-    assert!(node.group_figures()[&group].deleted > 0);
+    expect_all(&node, &group, &["written"]).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_crash_counts_what_was_only_in_memory() {
+async fn a_crash_loses_no_job() {
     let (lab, mut disk) = (Lab::default(), RecordedDisk::default());
     let node = on(&lab, &disk).start().await.unwrap();
     let busy = create(&[&node], "busy", settings("busy:*")).await;
@@ -173,20 +177,12 @@ async fn a_crash_counts_what_was_only_in_memory() {
     let node = on(&lab, &disk).start().await.unwrap();
     publish(&node, "idle:x", "done");
     expect_all(&node, &idle, &["done"]).await;
-    (0..3).for_each(|_| publish(&node, "busy:x", "lost"));
-    let is_noted = || {
-        let mut files = disk.files().into_values();
-        files.any(|bytes| bytes.ends_with(br#"{"busy":3}}"#))
-    };
-    until("the number is noted", is_noted).await;
+    (0..3).for_each(|_| publish(&node, "busy:x", "new"));
+    node.all_stored(EVENTS).await.unwrap();
     let node = kill(&lab, node, &mut disk).await;
+    expect_all(&node, &busy, &["kept", "new", "new", "new"]).await;
     let figures = node.group_figures();
-    assert_eq!((figures[&busy].deleted, figures[&idle].deleted), (3, 0));
-    expect_all(&node, &busy, &["kept"]).await;
-    node.shutdown().await;
-
-    let node = on(&lab, &disk).start().await.unwrap();
-    assert_eq!(node.group_figures()[&busy].deleted, 0, "it is reported once");
+    assert_eq!((figures[&busy].deleted, figures[&idle].deleted), (0, 0));
     node.shutdown().await;
 }
 
@@ -284,11 +280,15 @@ async fn a_stream_whose_home_was_away_gets_the_messages_of_stopped_epochs() {
     let [home, b] = lab.two_embedded().await;
     create_stream(&home).await;
     until("b knows the stream", || b.streams().get(&orders()).is_some()).await;
-    let kept = lab.folder().join("b/kept/events/b");
+    let spools = lab.folder().join("b/spools/events/b");
+    let has_files = || {
+        let mut folders = std::fs::read_dir(&spools).into_iter().flatten().flatten();
+        folders.any(|folder| std::fs::read_dir(folder.path()).is_ok_and(|mut files| files.next().is_some()))
+    };
     publish(&b, "orders:1", "captured");
     eventually("it is captured", async || left(&home).await == [1]).await;
     b.shutdown().await;
-    assert!(!kept.exists(), "the stream has everything");
+    assert!(!has_files(), "the stream has everything");
 
     let start_b = async |seeds: &[&Node]| {
         let builder = lab
@@ -320,7 +320,7 @@ async fn a_stream_whose_home_was_away_gets_the_messages_of_stopped_epochs() {
     })
     .await;
     assert_eq!(texts_in_stream(&home).await, expected);
-    until("the files are deleted", || !kept.exists()).await;
-    home.shutdown().await;
     b.shutdown().await;
+    assert!(!has_files());
+    home.shutdown().await;
 }

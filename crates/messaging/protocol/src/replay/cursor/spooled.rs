@@ -1,7 +1,7 @@
 //! Reads a stream's spool for a replay, where the backlog has no messages any more.
 //!
 //! The stream's home requests the spool by name. It needs no other message, so seqs that the spool leaves out are no gap. Any
-//! other replay with the stream's patterns gets what the spool has of earlier epochs, and each hole as a gap.
+//! other replay of the stream's topics gets what the spool has of earlier epochs, and each hole as a gap.
 
 use std::collections::VecDeque;
 use std::io;

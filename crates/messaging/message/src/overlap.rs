@@ -1,6 +1,6 @@
 //! Whether two patterns can match the same topic.
 
-use bellwether_message::Pattern;
+use crate::Pattern;
 
 /// Whether there is a topic that both patterns match.
 pub fn overlap(one: &Pattern, other: &Pattern) -> bool {
