@@ -21,7 +21,8 @@ use crate::copies::holders;
 pub const ZONE_REQUEST: u8 = 0x5a;
 /// Number of members that are connected to each other zone. Messages come through one of them.
 pub const RELAYS: usize = 2;
-/// Beginning of the patterns whose messages stay in their zone: snapshots are large, and grow with the zone.
+/// Beginning of the patterns whose messages stay in their zone: snapshots are large, and grow with the zone. The
+/// [request for a spool](bellwether_broker::Consumer::request) begins so, too.
 const STAYS_IN_ZONE: &str = "$bw:snapshot:";
 
 /// A request on a stream of its own, after [`ZONE_REQUEST`]. Only nodes whose certificate names a zone are sent one.

@@ -8,7 +8,10 @@ use bellwether_message::{Digest, Instance, Pattern};
 use super::Progressing;
 
 /// Begins the pattern by which a replay asks for the spool of a stream. No message has such a topic.
-const REQUEST: &str = "$bw:spool:";
+///
+/// Relays of every release leave out patterns that begin with `$bw:snapshot:`. They request missing messages for all their
+/// readers at once, and a spool would answer that with the messages of one stream only.
+const REQUEST: &str = "$bw:snapshot:spool:";
 
 /// A stream or a work group that needs the messages on some topics.
 #[derive(Debug, Clone, PartialEq, Eq)]

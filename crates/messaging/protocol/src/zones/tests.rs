@@ -134,3 +134,10 @@ fn an_older_listing_neither_brings_back_nor_ends_a_newer_epoch() {
     assert_eq!(members.take_departures(), [Departure::Left(source("a", 2))]);
     assert!(members.has_stopped());
 }
+
+/// A relay would add it to the request for a hole, whose answer then lacks all other topics, without a gap.
+#[test]
+fn the_request_for_a_spool_stays_in_its_zone() {
+    let request = bellwether_broker::Consumer::stream("orders", 7).request();
+    assert!(!crosses_zones(&request));
+}
