@@ -129,6 +129,8 @@ async fn the_runbook_locks_out_a_stolen_host_that_is_still_connected() {
         Vec::from_iter(done.stdout.lines().filter(|line| line.contains("NOT"))),
         ["NOT DONE: web3"]
     );
+    let names_thief = |line: &str| line.contains("this node was linked with") && line.contains("web4");
+    assert!(done.stderr.lines().any(names_thief), "{done:?}");
     have_replaced(&nodes, &old).await;
     for node in &nodes {
         assert!(!is_linked(node, "web4").await);
@@ -196,8 +198,10 @@ async fn replace_succeeds_only_if_the_node_has_the_key_or_is_stopped() {
     web1.resume();
 
     lab.write("node.toml", "a typing error");
+    // The attempt above has changed the file.
     for _ in 0..2 {
-        replace("web1/secret", false).await.expect(0, &["the node trusts only"]);
+        let repeated = replace("web1/secret", false).await;
+        repeated.expect(0, &["the node trusts only", "whoever had that key stays in"]);
         have_replaced(std::slice::from_ref(&web1), &old).await;
     }
     web1.kill().await;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::vitals::{SLOW_AFTER, Vitals};
 use crate::disk::Disk;
-use crate::os_disk::replace_file;
+use crate::os_disk::replace_private_file;
 use crate::segment_reader::is_out_of_descriptors;
 
 /// Name of the file that is written to find out whether a disk works again. It is deleted at once.
@@ -119,12 +119,12 @@ impl DiskHealth {
         written
     }
 
-    /// Replaces a small file in the data directory, like [`replace_file`], and watches that. May block.
+    /// Replaces a small file in the data directory, like [`replace_private_file`], and watches that. May block.
     ///
     /// # Errors
-    /// Those of [`replace_file`].
+    /// Those of [`replace_private_file`].
     pub fn replace_file(&self, file: &Path, content: &[u8]) -> io::Result<()> {
-        self.watch(file, || replace_file(file, content))
+        self.watch(file, || replace_private_file(file, content, |_| Ok(())))
     }
 
     /// For a simulated disk, whose writes take no time: counts its [delay](Disk::next_delay) as the duration of a write.

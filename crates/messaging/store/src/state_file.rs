@@ -1,13 +1,14 @@
 //! A small file in the data directory that is read at the start, and replaced as a whole.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::DiskHealth;
 use crate::states::UNREAD;
 
-/// The file with one state of a node. Its methods block.
+/// The file with one state of a node. Only the node's user can read it: alerts quote the output of checks. Its methods block.
 #[derive(Debug, Clone)]
 pub struct StateFile {
     path: PathBuf,
@@ -40,6 +41,8 @@ impl StateFile {
                 return T::default();
             }
         };
+        // Releases up to 0.9.0 have left the mode to the umask. After an error, the next write sets it.
+        let _ = fs::set_permissions(&self.path, Permissions::from_mode(0o600));
         if !is_whole {
             let mut copy = self.path.clone().into_os_string();
             copy.push(UNREAD);

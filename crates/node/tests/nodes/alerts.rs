@@ -1,6 +1,7 @@
 //! Alerts: whom they reach, and when they are over.
 
 use std::ops::RangeInclusive;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -232,7 +233,12 @@ async fn an_alert_is_known_although_all_nodes_had_ended() {
     })
     .await;
     a.shutdown().await;
+    let file = folder.path().join("alerts.json");
+    let mode = || std::fs::metadata(&file).unwrap().permissions().mode() & 0o777;
+    assert_eq!(mode(), 0o600);
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
     let a = start().await.unwrap();
+    assert_eq!(mode(), 0o600);
     assert!(a.alerts().is_raised("disk_lost:a"));
 }
 

@@ -72,6 +72,7 @@ pub(crate) struct Request {
 impl Request {
     /// The request with notices that were [prepared](prepare) with the same `id`. `None` if the endpoint is invalid.
     pub(crate) fn of(endpoint: &Endpoint, cluster: &str, notices: &[Notice], id: u128, now: Timestamp) -> Option<Self> {
+        let notices = &Vec::from_iter(notices.iter().map(Notice::masked));
         Some(match endpoint.kind {
             Kind::Email => Self {
                 headers: Vec::new(),

@@ -12,6 +12,7 @@ use bellwether_text::shortened;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use crate::rules::masking::masked;
 use crate::rules::notice::one_line;
 use crate::rules::sequel::kind_in;
 
@@ -311,7 +312,9 @@ impl Logged {
 
     fn quoted(&self, source: Source) -> Self {
         let short = |line: &str| {
-            let kept = shortened(line, LINE_BYTES);
+            // First, since a part of a URL may not show that it has a password.
+            let line = masked(line);
+            let kept = shortened(&line, LINE_BYTES);
             one_line(kept) + if kept.len() < line.len() { "…" } else { "" }
         };
         let lines = telling(&Vec::from_iter(self.text.lines()), source);

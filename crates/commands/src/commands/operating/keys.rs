@@ -13,12 +13,14 @@ mod running_node;
 
 use std::io::{ErrorKind, IsTerminal};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bellwether::Config;
 use bellwether::config::SecretSource;
 use bellwether_message::KeyId;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use self::key_file::KeyFile;
@@ -34,6 +36,8 @@ use crate::settings::Settings;
 use crate::table::{self, Columns};
 
 const COLUMNS: Columns = Columns("KEY SIGNS LOADED LACKING SIGNERS TOKENS");
+/// Longest wait of `replace` for the links of the node. A thief is still in meanwhile.
+const LINKS_WITHIN: Duration = Duration::from_secs(2);
 const NOT_LOADED: &str = "Repeat this as root, or restart the node, or send it SIGHUP. Until then, it trusts its former keys. If it \
     is stopped, name its data directory in BELLWETHER_DATA_DIR.";
 
@@ -141,16 +145,7 @@ impl Keys {
                 }
                 Action::Promote(options) => promote(&host, options).await,
                 Action::Remove(options) => remove(&host, options).await,
-                Action::Replace(_) => {
-                    let secret = secret_of_input("replace")?;
-                    let key = host.file.edit(|keys| keys.replace(&secret))?;
-                    if host.print_and_reload(key, false).await? {
-                        print_stderr(format_args!(
-                            "the node trusts only {key}; the links and tokens of other keys have ended"
-                        ));
-                    }
-                    Ok(())
-                }
+                Action::Replace(_) => replace(&host).await,
             }
         })
     }
@@ -279,6 +274,34 @@ async fn remove_from_file(host: &Host, options: &ChangeOptions) -> Result<(), Fa
     host.file.edit(|keys| keys.remove(key))
 }
 
+async fn replace(host: &Host) -> Result<(), Failure> {
+    let secret = secret_of_input("replace")?;
+    let before = host.file.read()?.ids();
+    let linked = timeout(LINKS_WITHIN, host.linked()).await.unwrap_or_default();
+    let key = host.file.edit(|keys| keys.replace(&secret))?;
+    let is_loaded = host.print_and_reload(key, false).await?;
+    if is_loaded {
+        let ended = match before == [key] {
+            true => "",
+            false => "; the links and tokens of other keys have ended",
+        };
+        print_stderr(format_args!("the node trusts only {key}{ended}"));
+    }
+    if before.contains(&key) {
+        print_stderr(format_args!(
+            "warning: the key file had {key} already, so whoever had that key stays in. If a thief may have it, repeat this with \
+             the output of `bellwether secret new`"
+        ));
+    } else if !linked.is_empty() {
+        print_stderr(format_args!(
+            "this node was linked with {}. If one of them is to be shut out, its changes come along: check `bellwether silence \
+             list` and `bellwether token blocked` after the last host is done",
+            linked.join(", ")
+        ));
+    }
+    Ok(())
+}
+
 impl KeyFileOptions {
     fn settings(&self) -> Settings {
         Settings::of_secret(self.config.clone(), self.cluster.clone(), self.file.clone())
@@ -324,6 +347,15 @@ impl Host {
         } else {
             self.nodes().await
         }
+    }
+
+    /// The members from which the running nodes have a link, as far as these nodes answer.
+    async fn linked(&self) -> Vec<String> {
+        let mut linked = Vec::new();
+        for node in self.nodes().await.unwrap_or_default() {
+            linked.extend(node.keys().await.iter().flat_map(NodeKeys::linked));
+        }
+        linked
     }
 
     /// Whether a running node has a key; false if none can be reached.

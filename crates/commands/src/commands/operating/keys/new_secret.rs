@@ -4,6 +4,7 @@ use std::io::Read;
 
 use anyhow::{Context, anyhow};
 use bellwether::config::Secrets;
+use bellwether_access::TOKEN_PREFIX;
 use bellwether_message::MIN_SECRET_BYTES;
 use bellwether_text::{secret, to_utf8};
 use zeroize::Zeroizing;
@@ -24,6 +25,13 @@ pub(super) fn new_secret(input: impl Read) -> Result<Zeroizing<Vec<u8>>, Failure
     let lines = text.split(|byte| *byte == b'\n');
     let secrets = lines.filter_map(|line| secret::in_line(line).transpose());
     let problem = match secrets.collect::<Result<Vec<_>, _>>().map_err(Failure::usage)?[..] {
+        [secret] if secret.starts_with(TOKEN_PREFIX.as_bytes()) => {
+            "this is an access token, not a secret; make one with `bellwether secret new`".to_owned()
+        }
+        [secret] if is_error_message(secret) => {
+            "this looks like an error message, which others can guess; make a secret with `bellwether secret new`"
+                .to_owned()
+        }
         [secret] if secret.len() >= MIN_SECRET_BYTES => {
             // A node would refuse the whole file.
             let uniform = |_| anyhow!("the secret repeats a single character; make one with `bellwether secret new`");
@@ -43,6 +51,12 @@ pub(super) fn new_secret(input: impl Read) -> Result<Zeroizing<Vec<u8>>, Failure
     Err(Failure::misuse(problem))
 }
 
+/// Whether a line begins as the complaints of programs do: `error: …`, `bash: …`, `ssh: …`.
+fn is_error_message(line: &[u8]) -> bool {
+    let mut words = line.split(|byte| *byte == b' ');
+    words.next().is_some_and(|first| first.ends_with(b":")) && words.next().is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,6 +72,8 @@ mod tests {
             ("too short", "9 bytes, at least 32"),
             ("0123456789abcdef\n0123456789abcdef", "several lines"),
             ("# 0123456789abcdef0123456789abcdef", "comment"),
+            ("bwt1_eyJpZCI6ImEwYTY5OWRiNmZlOTk5.AAAA", "an access token"),
+            ("bash: line 1: bellwether: command not found", "an error message"),
             (&long, "more than"),
             (&long[..40], "repeat"),
         ] {

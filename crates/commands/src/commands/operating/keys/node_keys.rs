@@ -106,6 +106,11 @@ impl NodeKeys {
         Err(Failure::new(words).hint(hint))
     }
 
+    /// The members from which a link is up.
+    pub(super) fn linked(&self) -> Vec<String> {
+        self.live_members_where(|keys| keys.is_some())
+    }
+
     /// The live members that have not reported their keys.
     fn unreported(&self) -> Vec<String> {
         self.live_members_where(|keys| keys.is_none())
