@@ -32,6 +32,7 @@ mod processes {
     mod publishing;
     mod reporting;
     mod resuming;
+    mod revoked_tokens;
     mod rolling_upgrade;
     #[cfg(target_os = "linux")]
     mod secret;

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::account::{Account, Accounts};
 use crate::active_policy::{ActivePolicy, Presented};
 use crate::caller::Caller;
-use crate::claims::Claims;
+use crate::claims::{Claims, TokenId};
 use crate::limits::Limits;
 use crate::policy::{ANONYMOUS, Policy};
 use crate::refusals::{Refusal, RefusalReport, Refusals};
@@ -32,7 +32,9 @@ struct Inner {
     active_policy: RwLock<Arc<ActivePolicy>>,
     /// The version of `active_policy`. Read for every permission check, and so without the lock.
     version: AtomicU64,
-    revoked: RwLock<Arc<Revoked>>,
+    /// The list of this node.
+    revoked: watch::Sender<Arc<Revoked>>,
+    revoked_elsewhere: RwLock<Revoked>,
     blocked: RwLock<Option<Lookup<IsBlocked>>>,
     ended: RwLock<Option<Lookup<EndedMs>>>,
     accounts: Accounts,
@@ -88,7 +90,8 @@ impl Access {
         let inner = Inner {
             version: AtomicU64::new(active_policy.version),
             active_policy: RwLock::new(Arc::new(active_policy)),
-            revoked: RwLock::default(),
+            revoked: watch::Sender::default(),
+            revoked_elsewhere: RwLock::default(),
             blocked: RwLock::default(),
             ended: RwLock::default(),
             accounts: Accounts::default(),
@@ -160,9 +163,8 @@ impl Access {
     /// Replaces the list of revoked tokens. Open sessions with such a token end at the next [check](Caller::check).
     /// Returns whether the list has changed.
     pub fn set_revoked(&self, revoked: Revoked) -> bool {
-        let mut current = self.inner.revoked.write();
-        let differs = **current != revoked;
-        *current = Arc::new(revoked);
+        let revoked = Arc::new(revoked);
+        let differs = self.inner.revoked.send_replace(revoked.clone()) != revoked;
         if differs {
             self.announce_change();
         }
@@ -172,13 +174,36 @@ impl Access {
     /// Adds to the revoked tokens, for a list with invalid lines: until it is corrected, tokens that were revoked
     /// before stay revoked. Returns how many tokens are revoked.
     pub fn add_revoked(&self, revoked: Revoked) -> usize {
-        let mut current = self.inner.revoked.write();
-        let before = current.len();
-        Arc::make_mut(&mut current).extend(revoked);
-        if current.len() > before {
+        let mut total = 0;
+        let has_grown = self.inner.revoked.send_if_modified(|current| {
+            let before = current.len();
+            Arc::make_mut(current).extend(revoked);
+            total = current.len();
+            total > before
+        });
+        if has_grown {
             self.announce_change();
         }
-        current.len()
+        total
+    }
+
+    /// Follows the list of revoked tokens of this node.
+    #[doc(hidden)]
+    pub fn watch_revoked(&self) -> watch::Receiver<Arc<Revoked>> {
+        self.inner.revoked.subscribe()
+    }
+
+    /// Replaces the tokens that are refused because other nodes list them as revoked.
+    #[doc(hidden)]
+    pub fn set_revoked_elsewhere(&self, revoked: Revoked) {
+        if *self.inner.revoked_elsewhere.read() != revoked {
+            *self.inner.revoked_elsewhere.write() = revoked;
+            self.announce_change();
+        }
+    }
+
+    fn is_revoked(&self, id: TokenId) -> bool {
+        self.inner.revoked.borrow().contains(&id) || self.inner.revoked_elsewhere.read().contains(&id)
     }
 
     /// Refuses the principals whose names are blocked. Their open sessions end at the next [check](Caller::check).
@@ -263,8 +288,8 @@ impl Access {
     /// The valid tokens that clients have used within the last day, with their keys. A token is left out once its principal
     /// has gone on with a token of another key.
     pub fn tokens_of_keys(&self, now: Timestamp) -> Vec<TokenOfKey> {
-        let (mut tokens, revoked) = (self.inner.tokens_in_use.with_keys(now), self.inner.revoked.read());
-        tokens.retain(|token| !revoked.contains(&token.id) && !self.is_blocked(&token.principal));
+        let mut tokens = self.inner.tokens_in_use.with_keys(now);
+        tokens.retain(|token| !self.is_revoked(token.id) && !self.is_blocked(&token.principal));
         tokens
     }
 
@@ -309,8 +334,7 @@ impl Access {
         let Some(token) = presented.token() else {
             return Ok(());
         };
-        let revoked = self.inner.revoked.read();
-        if revoked.contains(&token.claims.id) || token.claims.maker_token.is_some_and(|id| revoked.contains(&id)) {
+        if self.is_revoked(token.claims.id) || token.claims.maker_token.is_some_and(|id| self.is_revoked(id)) {
             return Err(AuthenticateError::Revoked);
         }
         if token.claims.is_expired(now) {

@@ -70,6 +70,11 @@ impl Revoked {
         self.0.contains(id)
     }
 
+    /// The ids, in any order.
+    pub fn iter(&self) -> impl Iterator<Item = TokenId> {
+        self.0.iter().copied()
+    }
+
     /// The number of ids.
     pub fn len(&self) -> usize {
         self.0.len()
@@ -78,6 +83,12 @@ impl Revoked {
     /// Whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+}
+
+impl FromIterator<TokenId> for Revoked {
+    fn from_iter<I: IntoIterator<Item = TokenId>>(ids: I) -> Self {
+        Self(ids.into_iter().collect())
     }
 }
 

@@ -12,6 +12,7 @@ pub mod presence;
 pub mod publishing;
 pub(crate) mod reach;
 pub(crate) mod readiness;
+mod revoked_tokens;
 pub(crate) mod selection;
 pub(crate) mod span_counts;
 #[cfg(feature = "otel")]

@@ -21,6 +21,7 @@ const TYPES: &str = "types";
 const NOTICES: &str = "notices";
 const SILENCES: &str = "silences";
 const INVENTORIES: &str = "inventories";
+const REVOKED: &str = "revoked-tokens";
 const STOPS: &str = "stops";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
@@ -132,6 +133,11 @@ impl StateFolder {
         Self::new(data_dir.join(INVENTORIES), "which work the members have")
     }
 
+    /// The folder with the ids of the tokens that any node lists as revoked.
+    pub fn revoked_tokens(data_dir: &Path) -> Self {
+        Self::new(data_dir.join(REVOKED), "which tokens are revoked")
+    }
+
     /// The folder with the ends of the feeds at the last clean stops.
     pub fn stops(data_dir: &Path) -> Self {
         Self::new(data_dir.join(STOPS), "the last seqs at clean stops")
@@ -165,6 +171,7 @@ impl StateFolder {
             Self::notices(data_dir),
             Self::silences(data_dir),
             Self::inventories(data_dir),
+            Self::revoked_tokens(data_dir),
             Self::stops(data_dir),
         ];
         for node in nodes(STREAMS)? {

@@ -133,6 +133,7 @@ impl Listeners {
         } = self;
         // The NATS listener may be the only listener.
         access.block_where(node.alerts().team().block_check());
+        let sharing = node.internals().share_revoked_tokens(access.clone());
         let nats = async {
             if let Some(nats) = nats {
                 nats.serve(node.clone(), access.clone(), leaving).await?;
@@ -153,6 +154,7 @@ impl Listeners {
             // NATS first: it reads its stored streams and consumers, which a backup by HTTP includes.
             served = async { tokio::try_join!(nats, http) } => served.map(drop),
             () = watch_revoked(&mut revoked, &access) => Ok(()),
+            () = sharing => Ok(()),
             () = follow_keys(&node, &access) => Ok(()),
         };
         refusals::report_due(&access, &node);

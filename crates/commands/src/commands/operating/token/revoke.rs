@@ -17,13 +17,13 @@ use crate::output;
 /// Mode of a new list. All users may read it, since nodes run as other users and IDs are not secret.
 const MODE: u32 = 0o644;
 
-/// Add a token to the list of revoked tokens; nodes notice within a second
+/// Add a token to a node's list of revoked tokens; all nodes refuse it within seconds
 #[derive(Debug, Args)]
 pub(super) struct Revoke {
     /// Token, its ID or a sign-in link, or `-` to read it from standard input
     #[arg(value_name = "ID|TOKEN", allow_hyphen_values = true)]
     given: String,
-    /// List of revoked tokens: the file that `access.revoked_tokens` names in the nodes' configuration
+    /// List of revoked tokens: the file that `access.revoked_tokens` names in the node's configuration
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
 }
