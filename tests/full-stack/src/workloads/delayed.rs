@@ -32,9 +32,12 @@ pub(super) struct Delayed {
     sent: Sent,
     /// When each accepted message is due.
     due: Mutex<BTreeMap<String, Timestamp>>,
-    /// The messages that workers have done, by their text, and then by their epoch and seq.
-    done: Mutex<BTreeMap<String, BTreeMap<(Epoch, u64), Envelope>>>,
+    /// The messages that workers have done, by their text.
+    done: Mutex<BTreeMap<String, Publications>>,
 }
+
+/// The messages with one text, by their epoch and seq.
+type Publications = BTreeMap<(Epoch, u64), Envelope>;
 
 impl Delayed {
     pub(super) fn new(instance: Instance) -> Self {

@@ -330,7 +330,9 @@ proptest! {
                 }
                 Step::Write => node.write(),
                 Step::Finish(count) => {
-                    (0..count).for_each(|_| drop(open.pop_first()));
+                    for _ in 0..count {
+                        open.pop_first();
+                    }
                     let next = open.first().copied().unwrap_or(Place::after(epoch, node.broker.head(Events)));
                     spool.release(|first| first.max(next));
                 }
