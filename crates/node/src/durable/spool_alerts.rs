@@ -76,12 +76,14 @@ fn filling_up(node: &Node, spool: &SpoolFigures) -> Problem {
             format!("{own} has used half of its space for the messages of {consumer}; at the limit, {then}"),
         ),
     };
+    let remedy = consumer.remedy();
+    let words = format!("{words}. To do: {remedy}");
     let context = json!({
         "node": own,
         "consumer": &*consumer.name,
         "messages": spool.messages,
         "bytes": spool.bytes,
-        "remedy": consumer.remedy(),
+        "remedy": remedy,
     });
     Problem::new(Kind::SpoolFilling, subject_of(node, spool), words)
         .severity(severity)
@@ -91,10 +93,9 @@ fn filling_up(node: &Node, spool: &SpoolFigures) -> Problem {
 fn missed_by_stream(node: &Node, spool: &SpoolFigures) -> Problem {
     let SpoolFigures { consumer, missed, .. } = spool;
     let own = node.id();
-    let words = format!(
-        "{consumer} loses messages: {own} has had no space for up to {missed} that were published on its topics"
-    );
-    let remedy = format!("{}; then publish them again", consumer.remedy());
+    let remedy = "let the stream take messages again (`bellwether doctor` says how), publish these again, and resolve this alert";
+    let words =
+        format!("{consumer} loses messages: {own} has had no space for up to {missed} of them. To do: {remedy}");
     let context = json!({"node": own, "groups": 0, "stream": &*consumer.name, "messages": missed, "remedy": remedy});
     let subject = format!("{own}:{}:{}", node.epoch(), consumer.name);
     Problem::new(Kind::WorkLost, subject, words).context(context)
@@ -106,11 +107,11 @@ fn report_power_failure(node: &Node) {
     }
     let own = node.id();
     tracing::error!("the host has gone down while this node was writing: messages of its last second may be lost");
+    let remedy = "let publishers check their last messages and repeat what is missing, and resolve this alert";
     let words = format!(
-        "{own} may have lost the messages for streams, work groups and delays that it accepted in the last second before its \
-         host went down; their number is unknown"
+        "{own} may have lost what it accepted for streams, work groups and delays in the last second before its host went down. \
+         To do: {remedy}"
     );
-    let remedy = "let publishers repeat their last messages from before that, with the same idempotency keys";
     let context = json!({"node": own, "groups": 0, "remedy": remedy});
     let subject = format!("{own}:{}:unsynced", node.epoch());
     node.reporting()

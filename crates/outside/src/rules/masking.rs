@@ -26,7 +26,8 @@ static NAMED: LazyLock<Regex> = LazyLock::new(|| {
         format!(r"(?:{PASSWORDS}):\s"),
         format!(r"\B--[\w-]*{any}\s"),
     ];
-    let value = r#"(?:bearer\s|basic\s)?(?:"(?:[^"\\]|\\.)*"?|'[^']*'?|\S+)"#;
+    // Quoted logs are masked twice.
+    let value = r#"(?:bearer\s|basic\s)?(?:\*{3}|"(?:[^"\\]|\\.)*"?|'[^']*'?|\S+)"#;
     regex(&format!("(?i)(?<name>{}){value}", names.join("|")))
 });
 static FIELD: LazyLock<Regex> = LazyLock::new(|| regex(&format!("(?i)(?:{PASSWORDS})$")));
@@ -153,7 +154,8 @@ mod tests {
             endpoint.secrets = vec![Secret::new("https://example.com/key")];
             let notices = [notice.clone()];
             let request = Request::of(&endpoint, "lab", &notices, 1, Timestamp::from_millis(0));
-            let body = String::from_utf8(request.unwrap().body).unwrap();
+            let Request { headers, body } = request.unwrap();
+            let body = format!("{headers:?} {}", String::from_utf8(body).unwrap());
             assert!(
                 body.contains("no answer from postgres") && !body.contains("hunter2"),
                 "{body}"

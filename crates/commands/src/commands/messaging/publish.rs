@@ -89,8 +89,8 @@ pub(crate) struct Publish {
     /// Exit with code 1 if the node is lost, instead of waiting until it is back
     #[arg(long, requires = "lines", conflicts_with = "payload")]
     no_reconnect: bool,
-    /// Never give up, as a log shipper needs it: wait for a node that has not started, for room on its disk, and for a
-    /// valid token; after a crash of the node, the last lines may be published twice
+    /// With --lines, never give up, as a log shipper needs it: wait for a node that has not started, for room on its disk or
+    /// in a spool, and for a valid token; after a crash of the node, the last lines may be published twice
     #[arg(long, requires = "many", conflicts_with_all = ["payload", "no_reconnect"])]
     keep_trying: bool,
     /// Follow the journal of systemd from where the last run has ended, and publish each record on

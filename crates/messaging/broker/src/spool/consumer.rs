@@ -67,15 +67,17 @@ impl Consumer {
     /// What an operator can do when its spool fills up.
     pub fn remedy(&self) -> String {
         let name = &self.name;
-        match self.kind {
-            ConsumerKind::Stream => {
-                format!(
-                    "start the stream's home or make room in it (`bellwether doctor` says which), or delete the stream {name}"
-                )
+        // The group of a webhook is named after the webhook and an instance.
+        let webhook = name.strip_prefix("webhook-").and_then(|rest| rest.rsplit_once('-'));
+        match (self.kind, webhook) {
+            (ConsumerKind::Stream, _) => {
+                "start the stream's home or make room in it (`bellwether doctor` says which), or delete the stream"
+                    .to_owned()
             }
-            ConsumerKind::WorkGroup => {
-                format!("start its workers or repair its webhook's receiver; if nobody needs {name}, delete it")
+            (ConsumerKind::WorkGroup, Some((webhook, _))) => {
+                format!("repair the receiver (`bellwether endpoints show {webhook}`), or remove that webhook")
             }
+            (ConsumerKind::WorkGroup, None) => "start its workers, or delete the group if nobody needs it".to_owned(),
         }
     }
 }

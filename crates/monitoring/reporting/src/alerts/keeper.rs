@@ -235,6 +235,7 @@ impl Keeper {
                 Some(held) => {
                     let is_worse = problem.severity > held.problem.severity;
                     (held.problem, held.is_news) = (problem, held.is_news || is_news);
+                    held.has_new_figures = true;
                     is_worse || is_news
                 }
                 None => {
@@ -292,13 +293,16 @@ impl Keeper {
             }
         }
         // The title about lost nodes says who was lost, and not who is still missing.
-        if situation.listed.is_some_and(|listed| listed.is_ours) && kind != Kind::NodesLost {
+        let is_revised = situation.listed.is_some_and(|listed| listed.is_ours) && kind != Kind::NodesLost;
+        if is_revised {
             let alerts = self.node.state.book.lock().count();
             if let Some(repeats) = held.take_revision(alerts, now) {
                 self.revise(&kind.key(subject), &held.problem, repeats);
             }
         }
-        if kind.row().course == Course::Event && held.listed_at().is_some() {
+        // An event that goes on, such as a loss, is held until its alert has the new count.
+        let awaits_revision = is_revised && held.has_new_figures;
+        if kind.row().course == Course::Event && held.listed_at().is_some() && !awaits_revision {
             kept.held.remove(subject);
         }
     }

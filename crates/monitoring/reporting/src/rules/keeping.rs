@@ -82,6 +82,8 @@ pub struct Held {
     pub problem: Problem,
     /// Whether it has happened once more, so that it is published even if it is listed.
     pub is_news: bool,
+    /// Whether the last observation is newer than the figures of its alert.
+    pub has_new_figures: bool,
     /// When it was first observed, or last had a cause.
     unexplained_since: Duration,
     /// Until then, the last observation may date from a time of doubt.
@@ -106,6 +108,7 @@ impl Held {
         Self {
             problem,
             is_news: false,
+            has_new_figures: true,
             unexplained_since: now,
             doubted_until: Duration::ZERO,
             alerted: None,
@@ -148,6 +151,7 @@ impl Held {
         let period = REVISE_EVERY.max(REVISING_PER_ALERT.saturating_mul(alerts.try_into().unwrap_or(u32::MAX)));
         (now >= at + period).then(|| {
             self.revised = (now, count.wrapping_add(1));
+            self.has_new_figures = false;
             count.is_multiple_of(REPEAT_AFTER)
         })
     }
@@ -155,6 +159,7 @@ impl Held {
     /// Records that the alert was published.
     pub fn on_raised(&mut self, now: Duration) {
         self.is_news = false;
+        self.has_new_figures = false;
         self.note_listed(now, now);
     }
 

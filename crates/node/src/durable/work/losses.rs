@@ -16,33 +16,49 @@ const NAMED: usize = 8;
 /// Deletions with shorter pauses are one loss. After a longer pause, they call a person again.
 const ONE_LOSS_WITHIN: Duration = Duration::from_hours(1);
 
-/// The number of deleted messages of each group at the last check, and when that number has last risen.
+/// The deleted messages of each group.
 #[derive(Debug)]
-pub(super) struct Deletions(BTreeMap<GroupName, (u64, Option<Duration>)>);
+pub(super) struct Deletions(BTreeMap<GroupName, Deleted>);
+
+#[derive(Debug, Default)]
+struct Deleted {
+    /// Their number at the last check.
+    count: u64,
+    /// Their number before the present loss.
+    before_loss: u64,
+    risen_at: Option<Duration>,
+}
 
 impl Deletions {
     /// The counts begin with the messages that a crash has lost, which have their own alert.
     pub(super) fn new(node: &Node) -> Self {
+        let deleted = |count| Deleted {
+            count,
+            ..Deleted::default()
+        };
         let lost = node.groups_state().lost_in_crash().iter();
-        Self(lost.map(|(group, lost)| (group.clone(), (*lost, None))).collect())
+        Self(lost.map(|(group, lost)| (group.clone(), deleted(*lost))).collect())
     }
 
     pub(super) fn check(&mut self, node: &Node, figures: &BTreeMap<GroupName, GroupFigures>) {
         self.0.retain(|group, _| figures.contains_key(group));
+        let now = node.uptime();
         for (group, figures) in figures {
-            let (before, risen_at) = self.0.entry(group.clone()).or_default();
-            let (deleted, now) = (figures.deleted.saturating_sub(*before), node.uptime());
-            *before = figures.deleted;
-            if deleted == 0 {
+            let known = self.0.entry(group.clone()).or_default();
+            let before = std::mem::replace(&mut known.count, figures.deleted);
+            if figures.deleted <= before {
                 continue;
             }
+            let goes_on = known.risen_at.replace(now).is_some_and(|at| now < at + ONE_LOSS_WITHIN);
+            known.before_loss = if goes_on { known.before_loss.min(before) } else { before };
+            let deleted = figures.deleted - known.before_loss;
             let words = format!(
                 "the work group {group} loses jobs: {} has deleted up to {deleted} that were not done",
                 node.id()
             );
             let context = json!({"group": group, "deleted": deleted, "remedy": Kind::JobsDeleted.row().remedy});
             let problem = Problem::new(Kind::JobsDeleted, group, words).context(context);
-            match risen_at.replace(now).is_some_and(|at| now < at + ONE_LOSS_WITHIN) {
+            match goes_on {
                 true => node.reporting().keeper().hold(problem),
                 false => node.reporting().keeper().happened(problem),
             }

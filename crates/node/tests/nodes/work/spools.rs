@@ -260,7 +260,13 @@ async fn where_publishers_are_not_refused_the_count_equals_the_loss() {
         assert_eq!(next_text(&mut subscriber).await, numbered(number));
     }
     let lost = node.group_figures()[&group].deleted as usize;
-    assert!(lost > 0 && alert(&node, "jobs_deleted:index").await.contains(&lost.to_string()));
+    assert!(lost > 0);
+    let has_count = async |lost: usize| alert(&node, "jobs_deleted:index").await.contains(&format!(" {lost} "));
+    patiently("the alert has the count", async || has_count(lost).await).await;
+    for _ in 0..7 {
+        node.publish(LOGGING, &draft("lines", "lost later")).unwrap();
+    }
+    patiently("the alert counts on", async || has_count(lost + 7).await).await;
     let mut worker = node.work(&group).unwrap();
     for number in 0..1_500 - lost {
         expect(&mut worker, &numbered(number)).await;
@@ -269,7 +275,7 @@ async fn where_publishers_are_not_refused_the_count_equals_the_loss() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     node.publish(LOGGING, &draft("lines", "next")).unwrap();
     expect(&mut worker, "next").await;
-    assert_eq!(node.group_figures()[&group].deleted as usize, lost);
+    assert_eq!(node.group_figures()[&group].deleted as usize, lost + 7);
     node.shutdown().await;
 }
 
@@ -387,10 +393,14 @@ async fn a_stream_tells_its_readers_what_a_node_has_missed_while_the_home_was_aw
     let expected = format!("b/{}/", b.epoch());
     assert_eq!(all.iter().filter_map(missed).count(), 1);
     assert!(missed(&all[kept + 1]).unwrap().starts_with(&expected));
-    let title = alert(&b, "work_lost:b").await;
+    let count = format!("up to {} of them", 1_500 - kept);
+    patiently("the alert has the count", async || {
+        alert(&b, "work_lost:b").await.contains(&count)
+    })
+    .await;
     assert!(
         kept > 800 && all[kept].payload() == numbered(kept - 1).as_bytes(),
-        "{kept}: {title}"
+        "{kept}"
     );
     home.shutdown().await;
     b.shutdown().await;
