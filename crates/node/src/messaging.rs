@@ -1,6 +1,5 @@
 //! The bus: publishing, subscribing, members, and the feeds on disk.
 
-mod boot;
 pub(crate) mod clean_stops;
 pub(crate) mod epoch_file;
 pub mod event_types;

@@ -47,4 +47,4 @@ pub use self::questions::BackupCursor;
 pub use self::requests::*;
 pub use self::router::QueuedAppend;
 pub use self::rules::*;
-pub use self::serving::Departure;
+pub use self::serving::{CLOCKS_DIFFER, Departure};

@@ -33,6 +33,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use self::bridging::run_bridge;
+pub use self::capture::CLOCKS_DIFFER;
 use self::mending::mend_opened;
 use self::outages::Outages;
 pub use self::parting::Departure;

@@ -17,6 +17,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 mod archive;
+mod boot;
 mod committer;
 mod comparison;
 mod copy;
@@ -61,6 +62,7 @@ pub mod recorded_disk;
 mod tests;
 
 pub use self::archive::{ArchiveItem, ArchiveReader, ArchiveWriter};
+pub use self::boot::boot_id;
 pub use self::committer::{CommitThread, Committer, Next, park_until};
 pub use self::copy::FeedCopy;
 pub use self::disk::{Disk, DiskFile, DiskSpace};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bellwether_broker::{Consumer, NeededFrom, Progressing, Spool};
 use bellwether_lock::Mutex;
 use bellwether_message::{Instance, MessageId, Pattern, Place};
-use bellwether_streams::{Definition, NodeStreams, StreamId, StreamName};
+use bellwether_streams::{CLOCKS_DIFFER, Definition, NodeStreams, StreamId, StreamName};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -34,8 +34,6 @@ const HALTS_AFTER: Duration = Duration::from_secs(10);
 const STOPS_AFTER: Duration = Duration::from_secs(60);
 /// Shortest pause between two looks for spools that have got messages.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// How far the clocks of two nodes usually differ, at most.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 
 /// The spools of all streams that this node knows.
 #[derive(Debug, Default)]

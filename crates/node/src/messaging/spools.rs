@@ -11,10 +11,8 @@ use bellwether_broker::Broker;
 use bellwether_mesh::{Supervisor, on_disk};
 use bellwether_message::Instance;
 use bellwether_store::spool::{Round, SpoolFolder, SpoolWriter, Unsynced};
-use bellwether_store::{Disk, DiskHealth, DiskTrouble, park_until};
+use bellwether_store::{Disk, DiskHealth, DiskTrouble, boot_id, park_until};
 use tokio::time::{sleep, timeout};
-
-use super::boot::boot_id;
 
 /// Interval at which writes are synced, and a write that has failed is tried again.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@ use crate::requests::{APPENDED_AS, Append, MISSED_BEFORE, ORIGIN, RESERVED_HEADE
 use crate::rules::{Expect, KEY_WINDOW, StreamName};
 
 /// How far the clocks of two nodes usually differ, at most.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
+pub const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 
 /// Adds the messages that are published on the topics of the stream.
 pub(super) async fn capture(stream: &Arc<Stream>) {

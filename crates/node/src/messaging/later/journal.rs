@@ -63,7 +63,7 @@ impl SinceBoot {
     fn now() -> Option<Self> {
         use rustix::time::{ClockId, clock_gettime};
 
-        let boot = crate::messaging::boot::boot_id()?;
+        let boot = bellwether_store::boot_id()?;
         let time = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
         Some(Self {
             boot,

@@ -22,8 +22,6 @@ const MOUNTS: &str = "/proc/self/mountinfo";
 const INTERFACES: &str = "/proc/net/dev";
 /// The figures of the cache of ZFS. A container sees those of its host.
 const ZFS_CACHE: &str = "/proc/spl/kstat/zfs/arcstats";
-/// Identifies a host until it is started again, also in containers.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// How long programs wait for a processor (Pressure Stall Information, proc(5)).
 const CPU_PRESSURE: &str = "/proc/pressure/cpu";
 const MEMORY_PRESSURE: &str = "/proc/pressure/memory";
@@ -283,10 +281,8 @@ impl Sampler {
 /// Identifies the host until it is started again. Systems other than Linux have no such id; there, the name and the time
 /// of the start stand in for it.
 fn boot_id() -> Option<String> {
-    match read_to_string(BOOT_ID) {
-        Ok(id) => Some(id.trim().to_owned()),
-        Err(_) => Some(format!("{} {}", System::host_name().ok()?, System::boot_time().ok()?)),
-    }
+    let stand_in = || Some(format!("{} {}", System::host_name().ok()?, System::boot_time().ok()?));
+    bellwether_store::boot_id().or_else(stand_in)
 }
 
 /// Percent used of the CPUs that a container may use. `None` if it may use all of the host, or if too little time has
