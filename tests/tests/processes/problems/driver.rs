@@ -228,6 +228,17 @@ impl Alert {
         .await
     }
 
+    /// Waits until an alert has become critical, which replaces its milder form.
+    pub(super) async fn critical(node: &Process, key: &str) {
+        wait_for(async || {
+            let alert = Self::raised(node, key).await;
+            require(alert.severity == Severity::Critical, || {
+                format!("{alert:?} is not critical")
+            })
+        })
+        .await;
+    }
+
     /// Waits until a node lists the alert with this key as over.
     pub(super) async fn ended(node: &Process, key: &str) {
         wait_for(async || {

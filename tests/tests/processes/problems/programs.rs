@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use super::clients::Clients;
-use super::driver::check;
+use super::driver::{Alert, check};
 use super::faulty_host::FaultyHost;
 use super::stage::Stage;
 use crate::processes::checks::{Site, mock_systemctl};
@@ -256,6 +256,8 @@ pub(super) async fn leave_jobs_undone(mut stage: Stage) {
             .run("a", &format!("pub {instance} lines --lines {}", lines.display()))
             .await;
     }
+    // A check that has met the spool half full has raised an alert that is about to be replaced.
+    Alert::critical(stage.node("w"), "spool_filling:a:group:index").await;
     let epoch = stage.node("a").epoch().await;
     let keys = format!(
         "workers_absent:mail process_stuck:checkout work_lost:a:{epoch}:unsynced jobs_deleted:index
