@@ -6,6 +6,7 @@
 //! load, and to see that nothing happens. A failure is a panic with what was expected, followed by the logs of the
 //! test's nodes.
 
+pub mod account;
 pub mod benchmark;
 mod client;
 pub mod clock;

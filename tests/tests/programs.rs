@@ -4,6 +4,7 @@
 // With the attribute, clippy treats the shared code of the tests as test code.
 #[cfg(test)]
 mod processes {
+    mod accounts;
     mod alerts;
     mod bad_input;
     mod checks;

@@ -10,10 +10,11 @@ use bellwether_message::{Instance, KeyRing, Timestamp};
 use tokio::sync::watch;
 
 use crate::account::{Account, Accounts};
-use crate::active_policy::{ActivePolicy, Presented};
+use crate::active_policy::{ActivePolicy, LocalToken, Presented};
 use crate::caller::Caller;
 use crate::claims::{Claims, TokenId};
 use crate::limits::Limits;
+use crate::local::LocalClient;
 use crate::policy::{ANONYMOUS, Policy};
 use crate::refusals::{Refusal, RefusalReport, Refusals};
 use crate::revoked::Revoked;
@@ -79,7 +80,7 @@ impl Default for Access {
 }
 
 impl Access {
-    /// Every client may do everything, as on a node without an `[access]` section.
+    /// Every client may do everything.
     pub fn open() -> Self {
         Self::new(Policy::open(), None)
     }
@@ -106,6 +107,39 @@ impl Access {
     /// Whether every client may do everything.
     pub fn is_open(&self) -> bool {
         self.active_policy().is_open()
+    }
+
+    /// Whether principals and tokens alone give rights.
+    #[doc(hidden)]
+    pub fn is_closed(&self) -> bool {
+        self.active_policy().is_closed()
+    }
+
+    /// Whether the rights of clients depend on their accounts.
+    #[doc(hidden)]
+    pub fn knows_accounts(&self) -> bool {
+        self.active_policy()
+            .accounts
+            .as_ref()
+            .is_some_and(|accounts| !accounts.is_blind)
+    }
+
+    /// Whether rights should depend on accounts, but the system does not name them.
+    #[doc(hidden)]
+    pub fn is_blind_to_accounts(&self) -> bool {
+        self.active_policy()
+            .accounts
+            .as_ref()
+            .is_some_and(|accounts| accounts.is_blind)
+    }
+
+    /// Whether a forwarded request must not get the rights of the proxy's account.
+    #[doc(hidden)]
+    pub fn distrusts_proxies(&self) -> bool {
+        self.active_policy()
+            .accounts
+            .as_ref()
+            .is_some_and(|accounts| !accounts.trusts_proxies)
     }
 
     /// Whether clients without credentials are served. For listeners that announce beforehand whether a token is
@@ -227,7 +261,8 @@ impl Access {
 
     /// Checks that neither the name of a client nor the maker of its token is blocked, and that the maker has not ended the token.
     pub(crate) fn check_blocks(&self, name: &str, presented: &Presented) -> Result<(), AuthenticateError> {
-        if self.is_blocked(name) || presented.maker().is_some_and(|maker| self.is_blocked(maker)) {
+        let holder = presented.token_in_force().map(|token| token.claims.name.as_str());
+        if self.is_blocked(holder.unwrap_or(name)) || presented.maker().is_some_and(|maker| self.is_blocked(maker)) {
             return Err(AuthenticateError::Blocked);
         }
         let claims = presented.token().map(|token| &token.claims);
@@ -280,7 +315,7 @@ impl Access {
     }
 
     pub(crate) fn on_personal_use(&self, presented: &Presented) {
-        if let Some(token) = presented.token() {
+        if let Some(token) = presented.token_in_force() {
             self.inner.tokens_in_use.on_personal_use(token.claims.id);
         }
     }
@@ -300,6 +335,43 @@ impl Access {
     pub fn authenticate(&self, credentials: Credentials<'_>, now: Timestamp) -> Result<Caller, AuthenticateError> {
         let active_policy = self.active_policy();
         self.admit(&active_policy, active_policy.verify(credentials), now)
+    }
+
+    /// Authenticates a client on TCP. Unless the policy is closed, a valid token adds to the rights of its account, and an invalid
+    /// one is ignored.
+    ///
+    /// # Errors
+    /// [`AuthenticateError`] if the credentials are missing, invalid, or no longer valid.
+    #[doc(hidden)]
+    pub fn authenticate_local(
+        &self,
+        client: LocalClient,
+        token: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Caller, AuthenticateError> {
+        let active_policy = self.active_policy();
+        let Some(text) = token else {
+            return self.admit(&active_policy, Ok(Presented::Local(client, LocalToken::Absent)), now);
+        };
+        let verified = match active_policy.verify(Credentials::Token(text)) {
+            Ok(Presented::UnverifiedToken) => Ok(self.with_added_token(&active_policy, client, text, now)),
+            verified => verified,
+        };
+        self.admit(&active_policy, verified, now)
+    }
+
+    fn with_added_token(&self, policy: &ActivePolicy, client: LocalClient, text: &str, now: Timestamp) -> Presented {
+        let is_limited = policy
+            .accounts
+            .as_ref()
+            .is_some_and(|accounts| !accounts.trusts(client.account()));
+        let token = is_limited.then(|| policy.verify_token(text).ok()).flatten();
+        let adding = token.map(|token| Presented::Local(client.clone(), LocalToken::Adding(token)));
+        let is_valid =
+            |adding: &Presented| self.check_blocks(ANONYMOUS, adding).is_ok() && self.check_token(adding, now).is_ok();
+        adding
+            .filter(is_valid)
+            .unwrap_or(Presented::Local(client, LocalToken::Ignored))
     }
 
     /// Authenticates a client that must have a token, whatever the policy. Its rights apply even if the policy is open.
@@ -331,7 +403,7 @@ impl Access {
 
     /// Checks that a client's token, if it has one, has neither expired nor was revoked.
     pub(crate) fn check_token(&self, presented: &Presented, now: Timestamp) -> Result<(), AuthenticateError> {
-        let Some(token) = presented.token() else {
+        let Some(token) = presented.token_in_force() else {
             return Ok(());
         };
         if self.is_revoked(token.claims.id) || token.claims.maker_token.is_some_and(|id| self.is_revoked(id)) {
@@ -349,7 +421,7 @@ impl Access {
 
     /// The token of a client counts as in use while the result is kept.
     pub(crate) fn hold_token(&self, presented: &Presented) -> Option<Arc<()>> {
-        self.inner.tokens_in_use.hold(presented.token()?.claims.id)
+        self.inner.tokens_in_use.hold(presented.token_in_force()?.claims.id)
     }
 
     pub(crate) fn account(&self, name: &Arc<str>, limits: &Limits) -> Arc<Account> {

@@ -1,7 +1,7 @@
 //! The policy in force. A change replaces it as a whole.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Instance, KeyId, KeyRing};
@@ -9,6 +9,7 @@ use bellwether_message::{Instance, KeyId, KeyRing};
 use crate::access::{AuthenticateError, Credentials};
 use crate::claims::Claims;
 use crate::limits::Limits;
+use crate::local::{AccountPolicy, AccountRules, LocalClient};
 use crate::policy::{ANONYMOUS, Policy, Principal};
 use crate::rules::{Grant, Rules};
 use crate::token::TokenKeys;
@@ -22,8 +23,10 @@ const MAX_CACHED_TOKENS: usize = 1024;
 pub(crate) struct ActivePolicy {
     /// Rises with each replacement.
     pub(crate) version: u64,
-    /// `None`: every client may do everything.
+    /// `None`: clients need no credentials.
     closed: Option<Closed>,
+    /// `None` if the policy is closed.
+    pub(crate) accounts: Option<AccountPolicy>,
     limits: Limits,
     pub(crate) keys: Option<Arc<TokenKeys>>,
     /// Tokens of this cluster that were verified, by their tags.
@@ -45,6 +48,8 @@ pub(crate) struct VerifiedToken {
     pub(crate) key: KeyId,
     name: Arc<str>,
     rights: Rights,
+    /// The rules of accounts that present it.
+    with_account: OnceLock<AccountRules>,
 }
 
 /// The credentials of a client, as far as they were verified: enough to evaluate them again by another policy.
@@ -60,6 +65,17 @@ pub(crate) enum Presented {
     RequiredToken(Arc<VerifiedToken>),
     /// A token that was not verified, because every client could do everything.
     UnverifiedToken,
+    /// A client of a policy that goes by accounts. It stays anonymous, so its limits and what it owns do not depend on a token.
+    Local(LocalClient, LocalToken),
+}
+
+/// What has become of the token of a client whose account counts.
+#[derive(Debug, Clone)]
+pub(crate) enum LocalToken {
+    Absent,
+    /// It is invalid, or the account may do everything anyway.
+    Ignored,
+    Adding(Arc<VerifiedToken>),
 }
 
 impl Presented {
@@ -72,7 +88,15 @@ impl Presented {
     pub(crate) fn token(&self) -> Option<&VerifiedToken> {
         match self {
             Self::Token(token) | Self::RequiredToken(token) => Some(token),
-            Self::Nothing | Self::Peer { .. } | Self::UnverifiedToken => None,
+            Self::Nothing | Self::Peer { .. } | Self::UnverifiedToken | Self::Local(..) => None,
+        }
+    }
+
+    /// The token on which some rights depend, also if it does not name the client. The session ends with it.
+    pub(crate) fn token_in_force(&self) -> Option<&VerifiedToken> {
+        match self {
+            Self::Local(_, LocalToken::Adding(token)) => Some(token),
+            other => other.token(),
         }
     }
 
@@ -103,6 +127,7 @@ impl ActivePolicy {
         });
         Self {
             version,
+            accounts: policy.accounts.filter(|_| closed.is_none()),
             closed,
             limits: policy.limits,
             keys,
@@ -115,6 +140,7 @@ impl ActivePolicy {
         Self {
             version,
             closed: self.closed.clone(),
+            accounts: self.accounts.clone(),
             limits: self.limits,
             keys: self.keys.as_ref().map(|keys| Arc::new(keys.with_keyring(keyring))),
             tokens: Mutex::default(),
@@ -122,7 +148,11 @@ impl ActivePolicy {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.closed.is_none()
+        !self.is_closed() && self.accounts.is_none()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.is_some()
     }
 
     pub(crate) fn serves_anonymous(&self) -> bool {
@@ -154,24 +184,63 @@ impl ActivePolicy {
     pub(crate) fn resolve(&self, presented: &Presented) -> Result<(Arc<str>, Rights), AuthenticateError> {
         let (name, rules, limits) = match (&self.closed, presented) {
             (Some(_), Presented::Token(token)) | (_, Presented::RequiredToken(token)) => {
-                let keys = self.keys.as_ref().ok_or(AuthenticateError::NoSecret)?;
-                if !keys.contains(token.key) {
-                    return Err(AuthenticateError::Invalid);
-                }
+                self.check_key(token)?;
                 return Ok((Arc::clone(&token.name), token.rights.clone()));
             }
-            (None, _) => (ANONYMOUS, None, self.limits),
-            (Some(_), Presented::UnverifiedToken) => return Err(AuthenticateError::Changed),
+            // The token has named its client while the policy was closed. Its account was not asked for then.
+            (None, Presented::Token(_)) if self.accounts.is_some() => return Err(AuthenticateError::Changed),
+            (None, _) => {
+                let rights = Rights {
+                    rules: self.rules_of_account(presented)?,
+                    limits: self.limits,
+                };
+                return Ok((ANONYMOUS.into(), rights));
+            }
+            (
+                Some(_),
+                Presented::UnverifiedToken | Presented::Local(_, LocalToken::Ignored | LocalToken::Adding(_)),
+            ) => {
+                return Err(AuthenticateError::Changed);
+            }
             (Some(closed), presented) => match closed.principal_of(presented) {
-                Some((rules, principal)) => (&*principal.name, Some(rules), principal.limits.over(&self.limits)),
+                Some((rules, principal)) => (&*principal.name, rules, principal.limits.over(&self.limits)),
                 None => {
                     let rules = closed.anonymous.as_ref().ok_or(AuthenticateError::Missing)?;
-                    (ANONYMOUS, Some(rules), self.limits)
+                    (ANONYMOUS, rules, self.limits)
                 }
             },
         };
-        let rules = rules.cloned();
+        let rules = Some(Arc::clone(rules));
         Ok((name.into(), Rights { rules, limits }))
+    }
+
+    /// The rules of a client if the policy is not closed. `None`: everything is permitted.
+    fn rules_of_account(&self, presented: &Presented) -> Result<Option<Arc<Rules>>, AuthenticateError> {
+        // Whoever may open the Unix socket can read the secret.
+        let (Some(accounts), Presented::Local(client, token)) = (&self.accounts, presented) else {
+            return Ok(None);
+        };
+        if client.is_forwarded && !accounts.trusts_proxies {
+            return Err(AuthenticateError::Changed);
+        }
+        if accounts.trusts(client.account()) {
+            return Ok(None);
+        }
+        let rules = match token {
+            LocalToken::Absent | LocalToken::Ignored => AccountRules::without_token(),
+            LocalToken::Adding(token) => {
+                self.check_key(token)?;
+                token
+                    .with_account
+                    .get_or_init(|| AccountRules::with(&token.claims.grant))
+            }
+        };
+        Ok(Some(rules.of(client.account())))
+    }
+
+    fn check_key(&self, token: &VerifiedToken) -> Result<(), AuthenticateError> {
+        let keys = self.keys.as_ref().ok_or(AuthenticateError::NoSecret)?;
+        keys.contains(token.key).then_some(()).ok_or(AuthenticateError::Invalid)
     }
 
     /// The permissions of a client with an open session, which was called `name` when the session began. A client that
@@ -184,7 +253,7 @@ impl ActivePolicy {
             Presented::RequiredToken(token) => self.resolve(&Presented::RequiredToken(anew(token)))?,
             presented => self.resolve(presented)?,
         };
-        match self.is_open() || *current_name == *name {
+        match !self.is_closed() || *current_name == *name {
             true => Ok(rights),
             false => Err(AuthenticateError::Changed),
         }
@@ -232,6 +301,7 @@ impl ActivePolicy {
                 limits,
             },
             claims: claims.clone(),
+            with_account: OnceLock::new(),
             key,
         }
     }

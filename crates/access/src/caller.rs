@@ -13,7 +13,7 @@ use bellwether_message::{Envelope, Instance, Pattern, Timestamp};
 use crate::access::{Access, AuthenticateError};
 use crate::active_policy::{Presented, Rights, VerifiedToken};
 use crate::coverage::Coverage;
-use crate::denied::{Action, Denied};
+use crate::denied::{Action, Denied, TO_BE_TRUSTED, words_for_account};
 use crate::limits::{LimitExceeded, Limits};
 use crate::role::SILENCES;
 use crate::rules::{AccessRequest, Grant, Rules};
@@ -143,7 +143,7 @@ impl Caller {
     /// Time until the caller's token expires. `None` without a token.
     #[doc(hidden)]
     pub fn expires_in(&self, now: Timestamp) -> Option<std::time::Duration> {
-        let at = std::time::Duration::from_secs(self.0.presented.token()?.claims.expires_at);
+        let at = std::time::Duration::from_secs(self.0.presented.token_in_force()?.claims.expires_at);
         Some(at.saturating_sub(now.since(Timestamp::from_millis(0))))
     }
 
@@ -178,15 +178,7 @@ impl Caller {
         if asked.iter().any(|instance| self.has_publish_permission(*instance)) {
             return Ok(());
         }
-        self.0
-            .access
-            .count_refusal(Action::Publish.into(), &self.0.name, instance);
-        Err(Denied {
-            action: Action::Publish,
-            instance,
-            topic: None,
-            principal: self.name().to_owned(),
-        })
+        Err(self.count_denial(self.denial(Action::Publish, instance)))
     }
 
     /// Whether the caller may publish to some topic of an instance. For answers that name these instances: unlike
@@ -391,6 +383,56 @@ impl Caller {
         self.evaluate(AccessRequest::Administer).is_some()
     }
 
+    /// Whether the caller [may define](Self::may_define). This counts no refusal.
+    #[doc(hidden)]
+    pub fn has_define_permission(&self) -> bool {
+        self.has_administer_permission() || self.only_defines()
+    }
+
+    /// Whether the caller is a local account that may define, but not administer.
+    #[doc(hidden)]
+    pub fn only_defines(&self) -> bool {
+        self.rules().is_some_and(|rules| rules.only_define())
+    }
+
+    /// Whether the caller may define streams, buckets, work groups, processes, event types and thresholds, and make backups. One that
+    /// [only defines](Self::only_defines) must not discard anything by that, which its listener has to check.
+    ///
+    /// # Errors
+    /// [`Denied`] if it may not.
+    #[doc(hidden)]
+    pub fn may_define(&self) -> Result<(), Denied> {
+        match self.only_defines() {
+            true => Ok(()),
+            false => self.may_administer(),
+        }
+    }
+
+    /// Why the caller may receive nothing of an instance; `None` if it may receive something. This counts no refusal.
+    #[doc(hidden)]
+    pub fn exclusion_from(&self, instance: Instance) -> Option<Denied> {
+        let everything = Pattern::new("*").ok()?;
+        let coverage = self.evaluate(AccessRequest::Subscribe(instance, &everything));
+        coverage
+            .is_none()
+            .then(|| self.denial(Action::Subscribe, Some(instance)))
+    }
+
+    /// Says that the caller may not do `what`, and how it could, if its rights are those of its account.
+    #[doc(hidden)]
+    pub fn refusal_of_account(&self, what: &str) -> Option<String> {
+        words_for_account(&self.account_name()?, what, TO_BE_TRUSTED)
+    }
+
+    /// The name of the caller's account in refusals, if that limits its rights.
+    fn account_name(&self) -> Option<String> {
+        let Presented::Local(client, _) = &self.0.presented else {
+            return None;
+        };
+        let is_limited = self.rules().is_some_and(|rules| rules.are_of_account());
+        is_limited.then(|| client.account().principal())
+    }
+
     /// Whether the caller has the permission `administer_endpoints`. This counts no refusal.
     pub fn has_endpoints_permission(&self) -> bool {
         self.evaluate(AccessRequest::AdministerEndpoints).is_some()
@@ -513,13 +555,26 @@ impl Caller {
     }
 
     fn deny(&self, action: Action, target: Option<(Instance, &str)>) -> Denied {
-        let instance = target.map(|(instance, _)| instance);
-        self.0.access.count_refusal(action.into(), &self.0.name, instance);
+        self.count_denial(Denied {
+            topic: target.map(|(_, topic)| topic.to_owned()),
+            ..self.denial(action, target.map(|(instance, _)| instance))
+        })
+    }
+
+    fn denial(&self, action: Action, instance: Option<Instance>) -> Denied {
         Denied {
             action,
             instance,
-            topic: target.map(|(_, topic)| topic.to_owned()),
-            principal: self.name().to_owned(),
+            topic: None,
+            principal: self.account_name().unwrap_or_else(|| self.name().to_owned()),
         }
+    }
+
+    fn count_denial(&self, denied: Denied) -> Denied {
+        let principal = denied.principal.as_str().into();
+        self.0
+            .access
+            .count_refusal(denied.action.into(), &principal, denied.instance);
+        denied
     }
 }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::dead_letter::DEAD_LETTERS;
 use bellwether_message::{Instance, MAX_TOPIC_LEVELS, Pattern, Topic};
 
@@ -68,6 +69,16 @@ impl Wildcards {
 /// Whether a pattern that allows something covers a topic.
 pub(crate) fn allows(wildcards: Wildcards, pattern: &Pattern, topic: &str) -> bool {
     pattern.matches(topic) && wildcards.reach(pattern, topic)
+}
+
+/// Whether streams or work groups with the `wider` patterns get all messages that they get with the `narrower` ones.
+pub fn covers_all(instance: Instance, wider: &[Pattern], narrower: &[Pattern]) -> bool {
+    let wider = Vec::from_iter(wider.iter().flat_map(|pattern| patterns_of_names(instance, pattern)));
+    let is_covered = |pattern: Pattern| {
+        wider.contains(&pattern) || coverage(instance, (&pattern, Selected::Work), &wider, &[]) == Some(Coverage::All)
+    };
+    let mut narrower = narrower.iter().flat_map(|pattern| patterns_of_names(instance, pattern));
+    narrower.all(is_covered)
 }
 
 /// The narrowest pattern that matches all topics of `wanted` that a permission allows. `None` if there are no such topics.

@@ -31,6 +31,7 @@ mod claims;
 mod coverage;
 mod denied;
 mod limits;
+mod local;
 mod permission;
 mod policy;
 mod policy_watch;
@@ -50,8 +51,12 @@ pub use self::access::{Access, AuthenticateError, Credentials};
 pub use self::caller::{Caller, OPERATOR_SESSIONS};
 pub use self::claims::{Claims, ClaimsError, MAX_TOKEN_AGE, MAX_TOKEN_PERMISSIONS, TokenId};
 pub use self::coverage::Coverage;
+#[doc(hidden)]
+pub use self::coverage::covers_all;
 pub use self::denied::{Action, Denied};
 pub use self::limits::{LimitExceeded, Limits, LimitsOverride};
+#[doc(hidden)]
+pub use self::local::{AccountPolicy, LocalAccount, LocalClient};
 pub use self::permission::{Permission, PermissionError};
 pub use self::policy::{ANONYMOUS, AnonymousRight, AnonymousRightError, Policy, Principal};
 pub use self::policy_watch::PolicyWatch;

@@ -7,6 +7,7 @@ use bellwether_text::value::trim;
 
 use crate::claims::ClaimsError;
 use crate::limits::{Limits, LimitsOverride};
+use crate::local::AccountPolicy;
 use crate::permission::{Permission, PermissionError};
 use crate::rules::Grant;
 use crate::user::{USER_PREFIX, check_user_name};
@@ -19,8 +20,10 @@ const MAX_NAME_BYTES: usize = 64;
 /// The permissions and limits of clients.
 #[derive(Debug, Clone, Default)]
 pub struct Policy {
-    /// `None`: every client may do everything.
+    /// `None`: clients need no credentials.
     pub(crate) closed: Option<Closed>,
+    /// Limits the clients of a policy that is not closed.
+    pub(crate) accounts: Option<AccountPolicy>,
     pub(crate) limits: Limits,
 }
 
@@ -59,6 +62,14 @@ impl Policy {
         self
     }
 
+    /// Gives clients rights by their accounts, unless the policy is closed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_accounts(mut self, accounts: AccountPolicy) -> Self {
+        self.accounts = Some(accounts);
+        self
+    }
+
     /// Sets the general limits, for principals that have none of their own.
     #[must_use]
     pub fn with_limits(mut self, limits: Limits) -> Self {
@@ -68,7 +79,7 @@ impl Policy {
 
     /// Whether every client may do everything.
     pub fn is_open(&self) -> bool {
-        self.closed.is_none()
+        self.closed.is_none() && self.accounts.is_none()
     }
 }
 

@@ -95,6 +95,7 @@ pub struct Rules {
     administer: bool,
     administer_endpoints: bool,
     are_of_user: bool,
+    are_of_account: bool,
 }
 
 /// The permissions and denials of one instance.
@@ -121,12 +122,30 @@ impl Rules {
             administer: grant.administer,
             administer_endpoints: grant.administer_endpoints,
             are_of_user: false,
+            are_of_account: false,
         }
     }
 
     /// Says whether these are the rules of an application's user, whose [wildcards](Wildcards) cover less.
     pub(crate) fn of_user(self, are_of_user: bool) -> Self {
         Self { are_of_user, ..self }
+    }
+
+    /// Makes these the rules of a local account, which may also define. No token or principal can give that right.
+    pub(crate) fn of_account(self) -> Self {
+        Self {
+            are_of_account: true,
+            ..self
+        }
+    }
+
+    /// Whether the holder may define streams, work groups and the like, but not discard what they have.
+    pub(crate) fn only_define(&self) -> bool {
+        self.are_of_account && !self.administer
+    }
+
+    pub(crate) fn are_of_account(&self) -> bool {
+        self.are_of_account
     }
 
     /// Decides whether an action is permitted; `None` if it is not. [`Coverage::Partial`] is only given for patterns,

@@ -16,6 +16,7 @@ mod key_socket;
 mod logging;
 mod message_line;
 mod output;
+mod own_rights;
 mod past;
 mod runtime;
 mod service_list;

@@ -181,7 +181,7 @@ fn create(
         let words = "a work group works on one instance; use a group for each";
         return Err(Refusal::new(Reason::BadPattern, words));
     }
-    caller.may_administer()?;
+    caller.may_define()?;
     check_has_own_settings(name)?;
     let settings = GroupSettings::new(*instance, patterns.iter().cloned());
     // A worker that is refused must leave no group behind.

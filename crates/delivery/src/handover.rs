@@ -154,12 +154,14 @@ mod tests {
     use bellwether_access::Access;
 
     use super::*;
-    use crate::transport::Transport;
+    use crate::transport::{Arrival, Transport};
 
     #[test]
     fn a_client_is_recognised_by_its_address_and_its_headers() {
         let handover = Handover::new(CancellationToken::new(), "10.0.0.7:4000");
-        let caller = Transport::Tcp.authenticate(&Access::open(), None).unwrap();
+        let caller = Arrival::from(Transport::Tcp)
+            .authenticate(&Access::open(), None)
+            .unwrap();
         let session = caller.open_session().unwrap();
         let headers = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static("curl/8.5.0"))]);
         handover.identify(&session, &headers, "main/billing");

@@ -1,7 +1,7 @@
 //! The layer under all client protocols: HTTP, WebSocket, Phoenix channels and NATS. A listener only translates.
 //!
-//! - **Connections.** [`Connections`] accepts clients on [`sockets`], within limits. [`Transport`] is the way in which a client is
-//!   connected. Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
+//! - **Connections.** [`Connections`] accepts clients on [`sockets`], within limits. [`Arrival`] is the way in which a client is
+//!   connected, with [its account](account_of). Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
 //!   lost its access. [`serve_on_threads`] moves clients to the thread that suits them. A connection that leaves
 //!   HTTP continues in a [`Handover`], as a [`ClientSocket`] over a [`WebSocket`]. Its [`Output`] goes to a
 //!   [`ClientStream`], and its [`Place`] keeps both within the budget for clients.
@@ -14,13 +14,15 @@
 //!   [`QueueMembers`] get no turns while it is stalled. [`notice()`] is the JSON of
 //!   gaps and other deliveries that are not messages. With a [`PresenceRequest`], a subscription also enters or watches a room.
 //! - **Working.** A [`ClientWorker`] takes jobs of a work group for a client.
-//! - **Defining.** [`may_define`] has the rights for everything that has a name and selects messages.
+//! - **Defining.** [`may_define`] has the rights for everything that has a name and selects messages, and
+//!   [`may_replace`] those for changes that discard some.
 //! - **Errors.** Every failure becomes a [`Refusal`], whose [`Reason`] is the same for all protocols.
 
 mod client_socket;
 mod client_stream;
 mod connections;
 mod handover;
+mod local_accounts;
 mod log_throttle;
 mod output;
 mod place;
@@ -53,6 +55,7 @@ mod ready_set;
 
 mod client_worker;
 mod denied_copies;
+mod discarding;
 mod group_access;
 mod job_json;
 mod redefining;
@@ -76,11 +79,13 @@ pub use self::connections::{
     Connections, DEFAULT_IDLE_CONNECTIONS, admit_subscriber, admit_without_socket, open_session, serve_without_socket,
 };
 pub use self::denied_copies::DeniedTopics;
+pub use self::discarding::may_replace;
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,
 };
 pub use self::handover::{Handover, Upgrade, UpgradedSession};
 pub use self::job_json::JobJson;
+pub use self::local_accounts::{account_of, kernel_names_owners};
 pub use self::log_throttle::LogThrottle;
 pub use self::notice::notice;
 pub use self::output::{
@@ -102,7 +107,7 @@ pub use self::redefining::{Selecting, may_define};
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::{SessionWatch, announce_changes};
 pub use self::threads::serve_on_threads;
-pub use self::transport::Transport;
+pub use self::transport::{Arrival, Transport};
 pub use self::turn::Turn;
 pub use self::users::refuse_user;
 pub use self::web_socket::{Message, ReadError, WebSocket, close_code};

@@ -34,6 +34,7 @@ enum Notice<'a> {
 /// | `unverified` | arrived with an invalid signature |
 /// | `unreachable` | could not be requested for a replay: their source does not answer |
 /// | `storage` | were in a damaged part of a file of their origin |
+/// | `purged` | were purged from their stream |
 pub fn notice(delivery: &Delivery) -> Option<(&'static str, impl Serialize)> {
     Some(match delivery {
         Delivery::Gap(gap) => ("gap", Notice::Gap(gap.view())),

@@ -270,7 +270,7 @@ impl Publication {
         } = self.assurance;
         if let Some(due) = due {
             let (caller, publisher) = (session.caller(), session.caller().name());
-            let share = if caller.has_administer_permission() {
+            let share = if caller.has_define_permission() {
                 Share::All
             } else {
                 Share::Half
@@ -460,6 +460,7 @@ pub fn check_resolution(
     payload: &[u8],
 ) -> Result<Option<Vec<u8>>, Refusal> {
     const RESOLUTION: &str = "resolution";
+    const FORGETTING: &str = "resolve `node_failure`, which makes the mesh forget the node";
     if instance != Instance::Alerts || event != "alert_acknowledged" || caller.has_administer_permission() {
         return Ok(None);
     }
@@ -472,7 +473,8 @@ pub fn check_resolution(
     if alerts.is_node_failure(id) == Some(true) {
         let words =
             "to resolve `node_failure` makes the mesh forget the node, and so needs the permission `administer`";
-        return Err(Refusal::new(Reason::Denied, words));
+        let of_account = caller.refusal_of_account(FORGETTING);
+        return Err(Refusal::new(Reason::Denied, of_account.as_deref().unwrap_or(words)));
     }
     let bad_json = |err| Refusal::new(Reason::BadJson, format!("the acknowledgement is no JSON object: {err}"));
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(payload).map_err(bad_json)?;

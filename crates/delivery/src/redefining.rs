@@ -17,9 +17,9 @@ use crate::refusal::{Reason, Refusal};
 /// A definition, as far as it selects messages.
 #[derive(Debug, Clone, Copy)]
 pub enum Selecting<'a> {
-    /// A stream or bucket. To define it needs no right to its messages.
+    /// A stream or bucket. An administrator needs no right to its messages.
     Stream(&'a StreamSettings),
-    /// A work group, by the instance and the patterns of its messages. To define it needs no right to these.
+    /// A work group, by the instance and the patterns of its messages. An administrator needs no right to these.
     Group(Instance, &'a [Pattern]),
     /// A NATS consumer, by the instance and the patterns of its messages.
     Consumer(Instance, &'a [Pattern]),
@@ -41,6 +41,8 @@ pub fn may_define(caller: &Caller, new: Selecting<'_>, present: Option<Selecting
             .all(|pattern| caller.has_work_permission(instance, pattern))
     };
     match new {
+        // An account could fill its spool, or take the topics from their stream.
+        _ if caller.only_defines() => new.may_receive(caller)?,
         // A client that cannot read through the new definition gains nothing by it.
         Selecting::Stream(stream) if !may_read(stream.instance, &stream.patterns) => return Ok(()),
         Selecting::Group(instance, patterns) if !may_read(instance, patterns) => return Ok(()),

@@ -1,4 +1,4 @@
-//! Asks Linux how many bytes a client has yet to take.
+//! Asks Linux about the client's end of a connection: who owns it, and how many bytes it has yet to take.
 //!
 //! A full socket has room again only once the client's kernel has passed on most of its buffer. With 128 KiB there, a program that reads
 //! 19 kB a second leaves the socket full for almost 7 s, and nothing on the line tells it from a program that sleeps. But if the
@@ -32,6 +32,8 @@ const UNIX_DIAG_RQLEN: u16 = 4;
 const IDIAG_STATE: usize = 1;
 const IDIAG_RQUEUE: usize = 56;
 const IDIAG_WQUEUE: usize = 60;
+const IDIAG_UID: usize = 64;
+const IDIAG_INODE: usize = 68;
 /// The size of `unix_diag_msg`, which its attributes follow.
 const UNIX_ANSWER_BYTES: usize = 16;
 /// An answer about one socket has about a quarter of this.
@@ -61,6 +63,14 @@ impl SocketEnds {
         Some(Self::Unix { own_inode })
     }
 
+    /// The account that has opened a TCP connection. `None` unless a program on this host still has it open.
+    pub(crate) fn client_uid(&self) -> Option<u32> {
+        match *self {
+            Self::Tcp { own, client } => tcp_owner(client, own),
+            Self::Unix { .. } => None,
+        }
+    }
+
     /// Bytes that were written, and that the client is not known to have taken. `None` on other systems, and where a sandbox
     /// forbids the question.
     pub(crate) fn untaken(&self) -> Option<usize> {
@@ -82,6 +92,19 @@ impl SocketEnds {
 
 /// The bytes in a queue of the TCP socket with these addresses.
 fn tcp_queue(local: SocketAddr, remote: SocketAddr, queue: usize) -> Option<u32> {
+    number_at(&tcp_socket(local, remote)?, queue)
+}
+
+/// The uid of the TCP socket with these addresses.
+pub(crate) fn tcp_owner(local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+    let socket = tcp_socket(local, remote)?;
+    // A socket that its program has closed has no inode, and seems to belong to root. The node can still read its request.
+    let is_open = number_at(&socket, IDIAG_INODE)? != 0;
+    number_at(&socket, IDIAG_UID).filter(|_| is_open)
+}
+
+/// The `inet_diag_msg` of the TCP socket with these addresses.
+fn tcp_socket(local: SocketAddr, remote: SocketAddr) -> Option<Vec<u8>> {
     // A listener for both families gives addresses of IPv4 in the form of IPv6.
     let addresses = [local, remote].map(|address| address.ip().to_canonical());
     let family = if addresses[0].is_ipv4() { AF_INET } else { AF_INET6 };
@@ -102,8 +125,7 @@ fn tcp_queue(local: SocketAddr, remote: SocketAddr, queue: usize) -> Option<u32>
     question.extend(interface.to_ne_bytes());
     question.extend(NO_COOKIE);
     // Without such a connection, the kernel answers with a listener that has the port.
-    let answer = ask(&question).filter(|answer| answer.get(IDIAG_STATE) != Some(&TCP_LISTEN))?;
-    number_at(&answer, queue)
+    ask(&question).filter(|answer| answer.get(IDIAG_STATE) != Some(&TCP_LISTEN))
 }
 
 /// The first number in an attribute of the Unix socket with this inode. `show` is the flag that asks for the attribute.
@@ -199,5 +221,20 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         assert_eq!(tcp_queue(address, address, IDIAG_RQUEUE), None);
+        assert_eq!(tcp_owner(address, address), None);
+    }
+
+    #[tokio::test]
+    async fn a_connection_has_an_owner_until_it_is_closed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut own, _) = listener.accept().await.unwrap();
+        let ends = SocketEnds::of_tcp(&own).unwrap();
+        client.write_all(b"request").await.unwrap();
+        client.shutdown().await.unwrap();
+        assert_eq!(ends.client_uid(), Some(rustix::process::geteuid().as_raw()));
+        drop(client);
+        assert_eq!(own.read(&mut [0; 16]).await.unwrap(), 7);
+        assert_eq!(ends.client_uid(), None);
     }
 }

@@ -1,12 +1,13 @@
 //! How a client is connected, and who it is.
 
+use std::sync::Arc;
+
 use bellwether::Timestamp;
-use bellwether_access::{Access, AuthenticateError, Caller, Claims, Credentials};
+use bellwether_access::{Access, AuthenticateError, Caller, Claims, Credentials, LocalAccount, LocalClient};
 
-use crate::refusal::Refusal;
+use crate::refusal::{Reason, Refusal};
 
-/// How a client is connected. Together with the token that it sends, this decides as which principal it is
-/// authenticated.
+/// How a client is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     /// TCP without TLS.
@@ -24,27 +25,62 @@ pub enum Transport {
     },
 }
 
-impl Transport {
-    /// The credentials to authenticate: the token if there is one, else the process at the Unix socket.
-    pub fn credentials(self, token: Option<&str>) -> Credentials<'_> {
-        match (token, self) {
-            (Some(token), _) => Credentials::Token(token),
-            (None, Self::Unix { uid, gid }) => Credentials::Peer { uid, gid },
-            (None, Self::Tcp | Self::Tls | Self::Team) => Credentials::Anonymous,
+/// How a request has reached the node. Together with its token, this decides the rights of its client.
+#[derive(Debug, Clone)]
+pub struct Arrival {
+    /// The kind of its connection.
+    pub transport: Transport,
+    /// The [owner](crate::account_of) of a TCP connection, if that is known.
+    pub account: Option<Arc<LocalAccount>>,
+    /// Whether a proxy has forwarded it. Its sender may then be anybody.
+    pub is_forwarded: bool,
+}
+
+impl From<Transport> for Arrival {
+    fn from(transport: Transport) -> Self {
+        Self {
+            transport,
+            account: None,
+            is_forwarded: false,
         }
     }
+}
 
-    /// Authenticates a client by these credentials. The error names the holder of a token that has expired, was
-    /// revoked or is blocked.
+impl Arrival {
+    /// Whether only a verified token counts, whatever the policy grants to others.
+    pub fn has_only_rights_of_token(&self, access: &Access) -> bool {
+        self.transport == Transport::Team || (self.is_forwarded && access.distrusts_proxies())
+    }
+
+    /// Whether a client without a token has nothing else by which it could be served.
+    pub fn needs_token(&self, access: &Access) -> bool {
+        let has_credentials = matches!(self.transport, Transport::Unix { .. });
+        self.has_only_rights_of_token(access) || !(has_credentials || access.serves_anonymous())
+    }
+
+    /// Authenticates a client. The error names the holder of a token that has expired, was revoked or is blocked.
     ///
     /// # Errors
     /// [`Refusal`]
-    pub fn authenticate(self, access: &Access, token: Option<&str>) -> Result<Caller, Refusal> {
-        let authenticated = match self {
-            Self::Team => access.require_token(token, Timestamp::now()),
-            _ => access.authenticate(self.credentials(token), Timestamp::now()),
+    pub fn authenticate(&self, access: &Access, token: Option<&str>) -> Result<Caller, Refusal> {
+        let now = Timestamp::now();
+        let authenticated = match (self.transport, token) {
+            _ if self.has_only_rights_of_token(access) => access.require_token(token, now),
+            (Transport::Unix { .. }, Some(token)) => access.authenticate(Credentials::Token(token), now),
+            (Transport::Unix { uid, gid }, None) => access.authenticate(Credentials::Peer { uid, gid }, now),
+            _ => {
+                let client = LocalClient {
+                    account: self.account.clone(),
+                    is_forwarded: self.is_forwarded,
+                };
+                access.authenticate_local(client, token, now)
+            }
         };
         authenticated.map_err(|err| {
+            if err == AuthenticateError::Missing && self.is_forwarded && access.distrusts_proxies() {
+                let words = "a request that a proxy has forwarded needs a token; make one with `bellwether token new`";
+                return Refusal::new(Reason::Unauthenticated, words);
+            }
             // The signature was verified before, so the name is not forged.
             let is_verified = matches!(
                 err,
@@ -59,14 +95,17 @@ impl Transport {
 
 #[cfg(test)]
 mod tests {
+    use bellwether_access::{Grant, Policy, Principal};
+
     use super::*;
 
     #[test]
     fn a_token_takes_precedence_over_unix_credentials() {
-        let unix = Transport::Unix { uid: 1, gid: 2 };
-        assert!(matches!(Transport::Tcp.credentials(None), Credentials::Anonymous));
-        assert!(matches!(unix.credentials(None), Credentials::Peer { uid: 1, gid: 2 }));
-        assert!(matches!(unix.credentials(Some("t")), Credentials::Token("t")));
-        assert!(matches!(Transport::Tls.credentials(Some("t")), Credentials::Token("t")));
+        let policy = Policy::closed().with_principal(Principal::new("shop", Grant::default()).with_uid(1));
+        let access = Access::new(policy, None);
+        let unix = Arrival::from(Transport::Unix { uid: 1, gid: 2 });
+        assert_eq!(unix.authenticate(&access, None).unwrap().name(), "shop");
+        assert!(unix.authenticate(&access, Some("t")).is_err());
+        assert!(Arrival::from(Transport::Tcp).authenticate(&access, None).is_err());
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use bellwether::event_types::Checked;
 use bellwether::streams::StreamName;
 use bellwether::{Instance, MessageId, Node, Topic};
-use bellwether_access::{PolicyWatch, Session};
+use bellwether_access::{LocalAccount, PolicyWatch, Session};
 use bellwether_delivery::{LogThrottle, Output, OwnMessages, Turn};
 
 use self::access::Rights;
@@ -54,6 +54,7 @@ pub(crate) struct Client {
     server: Arc<ServerContext>,
     id: u64,
     peer: SocketAddr,
+    account: Option<Arc<LocalAccount>>,
     /// The options of its last `CONNECT`.
     options: ConnectOptions,
     has_connected: bool,
@@ -119,11 +120,17 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(server: Arc<ServerContext>, id: u64, peer: SocketAddr) -> Option<Self> {
+    pub(crate) fn new(
+        server: Arc<ServerContext>,
+        id: u64,
+        peer: SocketAddr,
+        account: Option<Arc<LocalAccount>>,
+    ) -> Option<Self> {
         let now = server.now();
         let mut this = Self {
             id,
             peer,
+            account,
             options: ConnectOptions::default(),
             has_connected: false,
             has_had_pong: false,

@@ -11,7 +11,7 @@ use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
 use bellwether_delivery::{
-    ClientStream, Connections, DEFAULT_IDLE_CONNECTIONS, announce_changes, max_payload_bytes, sockets,
+    ClientStream, Connections, DEFAULT_IDLE_CONNECTIONS, account_of, announce_changes, max_payload_bytes, sockets,
 };
 use bellwether_mesh::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
@@ -243,7 +243,8 @@ impl AcceptedConnection {
             .mul_f64((self.id.wrapping_mul(0x9E37_79B9) % 1000) as f64 / 1000.0);
         let tls = settings.tls.as_ref().map(|tls| tls.borrow().clone());
         let tls_required = settings.tls_required;
-        let Some(mut client) = Client::new(self.server, self.id, self.peer) else {
+        let account = account_of(&self.server.access, &stream).await;
+        let Some(mut client) = Client::new(self.server, self.id, self.peer, account) else {
             return;
         };
         client.send_info();

@@ -14,6 +14,7 @@ pub mod work;
 use std::sync::Arc;
 
 use bellwether_mesh::WorkStream;
+use bellwether_message::Instance;
 use bellwether_processes::{Inboxes, Processes};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
@@ -56,6 +57,11 @@ impl Durable {
                 event_types: bus.event_types.clone(),
                 reporting: reporting.clone(),
                 spans: bus.spans.publish_observer(),
+                with_history: Vec::from_iter(
+                    Instance::ALL
+                        .into_iter()
+                        .filter(|instance| bus.may_read_history(*instance)),
+                ),
             }),
         });
         // Before the streams of this node read their topics.

@@ -1,6 +1,8 @@
 //! All that the bus tells or asks durable work and monitoring. No file in `messaging` names them otherwise.
 
-use bellwether_broker::PublishError;
+use std::sync::Arc;
+
+use bellwether_broker::{PublishError, Withheld};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_reporting::ReportingNode;
 use bellwether_streams::StreamName;
@@ -29,6 +31,11 @@ pub(crate) fn on_delayed(node: &Node) {
 /// Returns the work that only the forgotten member had.
 pub(crate) fn on_forgotten(node: &Node, member: &NodeId) -> Vec<Kept> {
     node.report_forgotten(member)
+}
+
+/// The messages that were purged from streams.
+pub(crate) fn withheld_from_replays(node: &Node) -> Arc<dyn Withheld> {
+    node.streams_state().purged()
 }
 
 /// A stream whose copy has to be filled before the node is ready.

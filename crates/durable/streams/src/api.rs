@@ -38,7 +38,7 @@ use crate::requests::{
     StreamFigures, StreamInfo,
 };
 use crate::router::{Former, NewHome, Place, QueuedAppend};
-use crate::rules::{Appended, Keeps, Purge, StreamId, StreamName, StreamSettings, VoterState};
+use crate::rules::{Appended, Hiding, Keeps, Purge, StreamId, StreamName, StreamSettings, VoterState};
 
 /// Whether a message was read from a stream. Its number there is [`Envelope::seq`].
 pub fn is_of_stream(message: &Envelope) -> bool {
@@ -416,7 +416,7 @@ impl Streams {
 
     /// Removes messages for good: those that match `pattern`, or all, up to the number `through`, or all at present.
     /// Returns how many there were. They are no longer read, also after a restart. Their payloads begin to leave the files
-    /// of the stream and its copies at once.
+    /// of the stream and its copies at once, and a replay of their topics has a gap in their place.
     ///
     /// # Errors
     /// [`PurgeError`]; unless stated otherwise there, nothing was removed.
@@ -426,6 +426,21 @@ impl Streams {
         pattern: Option<Pattern>,
         through: Option<u64>,
     ) -> Result<u64, PurgeError> {
+        self.purge_hiding(name, pattern, through, Hiding::All).await
+    }
+
+    /// Like [`purge`](Self::purge), for a client whose purge may not hide all messages from replays.
+    ///
+    /// # Errors
+    /// As for [`purge`](Self::purge).
+    #[doc(hidden)]
+    pub async fn purge_hiding(
+        &self,
+        name: &StreamName,
+        pattern: Option<Pattern>,
+        through: Option<u64>,
+        hiding: Hiding,
+    ) -> Result<u64, PurgeError> {
         if pattern.as_ref().is_some_and(|pattern| pattern.queue().is_some()) {
             return Err(PurgeError::QueueGroup);
         }
@@ -434,7 +449,7 @@ impl Streams {
             from: None,
             through: through.unwrap_or(u64::MAX),
         };
-        self.remove(name, purge).await
+        self.remove(name, purge, hiding).await
     }
 
     /// Removes a single message for good. Returns whether it was there.
@@ -442,12 +457,26 @@ impl Streams {
     /// # Errors
     /// [`PurgeError`]; unless stated otherwise there, nothing was removed.
     pub async fn remove_message(&self, name: &StreamName, number: u64) -> Result<bool, PurgeError> {
+        self.remove_message_hiding(name, number, Hiding::All).await
+    }
+
+    /// Like [`remove_message`](Self::remove_message), for a client that may not hide all messages from replays.
+    ///
+    /// # Errors
+    /// As for [`remove_message`](Self::remove_message).
+    #[doc(hidden)]
+    pub async fn remove_message_hiding(
+        &self,
+        name: &StreamName,
+        number: u64,
+        hiding: Hiding,
+    ) -> Result<bool, PurgeError> {
         let purge = Purge {
             pattern: None,
             from: Some(number),
             through: number,
         };
-        Ok(self.remove(name, purge).await? > 0)
+        Ok(self.remove(name, purge, hiding).await? > 0)
     }
 
     /// Accepts the loss of the messages that the disk has [damaged](StreamFigures::damaged_messages), and removes them.
@@ -461,13 +490,21 @@ impl Streams {
         purged.await?.map_err(|refused| refused.of_purge(name, &stream.home))
     }
 
-    fn remove<'a>(&'a self, name: &'a StreamName, purge: Purge) -> BoxFuture<'a, Result<u64, PurgeError>> {
+    fn remove<'a>(
+        &'a self,
+        name: &'a StreamName,
+        purge: Purge,
+        hiding: Hiding,
+    ) -> BoxFuture<'a, Result<u64, PurgeError>> {
         Box::pin(async move {
             let stream = self.0.directory.find(name).await?;
             let purged = self
                 .0
                 .router
-                .ask_home(&stream.home, questions::Purge(stream.id, purge))
+                .ask_home(
+                    &stream.home,
+                    questions::Purge(stream.id, questions::AskedPurge { purge, hiding }),
+                )
                 .await?;
             purged.map_err(|refused| refused.of_purge(name, &stream.home))
         })

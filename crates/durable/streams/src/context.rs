@@ -53,6 +53,9 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// [`CheckError`]
     fn check(&self, instance: Instance, draft: &Draft) -> Result<(), CheckError>;
 
+    /// Whether the replays of clients read the history of an instance.
+    fn reads_history(&self, instance: Instance) -> bool;
+
     /// Records appended messages in traces. `None` if the node has no tracer.
     fn spans(&self) -> Option<&dyn PublishObserver>;
 

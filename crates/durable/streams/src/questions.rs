@@ -37,6 +37,15 @@ pub(crate) const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Pause before a request is sent again.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
+/// A purge that a client has asked for.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AskedPurge {
+    #[serde(flatten)]
+    pub(crate) purge: rules::Purge,
+    #[serde(default)]
+    pub(crate) hiding: rules::Hiding,
+}
+
 /// A question that is sent as a variant of the enum `Any`.
 pub(crate) trait Asks<Any>: Into<Any> {
     /// The head of its answer.
@@ -106,7 +115,7 @@ questions! {
             /// Answered with the definition of the deleted stream, if it was there.
             Delete(StreamId) -> OrRefused<Option<Definition>>,
             /// Answered with the number of messages that were removed.
-            Purge(StreamId, rules::Purge) -> OrRefused<u64>,
+            Purge(StreamId, AskedPurge) -> OrRefused<u64>,
             /// The messages of the appends follow, in the same order.
             Append(StreamId, Vec<AppendHead>) -> Outcomes,
             /// The messages of the page follow the answer.

@@ -5,7 +5,8 @@
 //! - [`Numbering`]: numbers and versions of appended messages, and the conditions on them ([`Expect`]).
 //! - [`AppendedKeys`]: recognises appends that are repeated.
 //! - [`Bucket`]: which topic a key has in a key-value bucket.
-//! - [`Removed`] and [`Usage`]: what purges and limits have removed; [`Protections`]: what must not change.
+//! - [`Removed`] and [`Usage`]: what purges and limits have removed; `purged`: where the feeds still have
+//!   that; [`Protections`]: what must not change.
 //! - [`rewriting`]: when files are rewritten, and what stays in them.
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
@@ -46,6 +47,7 @@ pub(crate) mod placement;
 mod position;
 mod problems;
 mod protections;
+pub(crate) mod purged;
 mod quorum;
 mod ranges;
 mod removed;
@@ -72,6 +74,7 @@ pub use self::position::{Lineage, Removal};
 pub(crate) use self::problems::{Examined, Measured, Outage, Space};
 pub use self::problems::{ProblemKind, ProblemLevel, StreamProblem};
 pub use self::protections::{Protected, Protections, RemovedWhen};
+pub use self::purged::Hiding;
 pub(crate) use self::quorum::Quorum;
 pub use self::ranges::Ranges;
 pub use self::removed::{Erasures, MAX_PURGES, Purge, Removed, TooManyPurges};

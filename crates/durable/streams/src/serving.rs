@@ -15,6 +15,7 @@ mod missed;
 mod moving;
 mod outages;
 mod parting;
+mod purging;
 mod replicating;
 mod republishing;
 mod restoring;
@@ -24,7 +25,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, on_disk};
 use bellwether_message::NodeId;
@@ -43,11 +43,12 @@ use crate::context::NodeContext;
 use crate::copies::{Copies, CopyError, GroupProgress, Senders};
 use crate::directory::Directory;
 use crate::elections::Elections;
-use crate::log::{Erase, Listings, Stream, open_files, run_expiry};
+use crate::log::{Listings, Stream, open_files, run_expiry};
+use crate::purged::PurgedMessages;
 use crate::questions::{ELECTED_WITHIN, OrRefused, Refused};
-use crate::requests::{PurgeError, StreamError, StreamFigures};
+use crate::requests::{StreamError, StreamFigures};
 use crate::rules::replication::Event;
-use crate::rules::{Definition, LogOutline, Purge, StreamId, StreamName};
+use crate::rules::{Definition, LogOutline, StreamId, StreamName};
 
 /// Longest wait of a stopping node until its last messages are in its streams.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
@@ -67,10 +68,11 @@ pub(crate) struct Serving {
     listings: Arc<Listings>,
     has_keeper: AtomicBool,
     pub(crate) groups: Arc<GroupProgress>,
+    pub(crate) purged: Arc<PurgedMessages>,
 }
 
 impl Serving {
-    pub(crate) fn new(directory: &Arc<Directory>) -> Arc<Self> {
+    pub(crate) fn new(directory: &Arc<Directory>, purged: PurgedMessages) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             let copies = Arc::new(Copies::open(directory, this.clone()));
             let groups = Arc::<GroupProgress>::default();
@@ -85,6 +87,7 @@ impl Serving {
                 has_keeper: AtomicBool::new(false),
                 copies,
                 groups,
+                purged: Arc::new(purged),
             }
         })
     }
@@ -306,32 +309,6 @@ impl Serving {
             all.push((id, figures.map_err(Refused::from)));
         }
         all
-    }
-
-    /// Removes messages of a stream of this node.
-    pub(crate) async fn purge(&self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
-        if stream.settings().process.is_some() {
-            return Err(self.directory.belongs_to_process(&stream.name()).into());
-        }
-        let protections = stream.with_state(|state| state.protections);
-        protections.check_purge(&purge).map_err(|rule| stream.refusal(rule))?;
-        // The ids of captured messages, by which the bridge knows what it has captured already, are deleted with their
-        // files. So the bridge's positions in the feeds have to be on disk first.
-        stream.bridge.store().await;
-        let instance = stream.settings().instance;
-        let patterns = match &purge.pattern {
-            Some(pattern) => patterns_of_names(instance, pattern).into_iter().map(Some).collect(),
-            None => vec![None],
-        };
-        let mut purged = 0;
-        for pattern in patterns {
-            let purge = Purge {
-                pattern,
-                ..purge.clone()
-            };
-            purged += stream.purge(purge, Erase::Now).await?;
-        }
-        Ok(purged)
     }
 
     /// Refuses further requests, and ends all streams once the earlier ones are served and nothing that this node has

@@ -67,7 +67,7 @@ struct ContentsQuery {
 }
 
 async fn contents(Call { api, client, query }: Call<ContentsQuery>) -> Result<Response, Refusal> {
-    client.may_administer()?;
+    client.may_define()?;
     client.may_look()?;
     if query_flag("partial", query.partial.as_deref())? {
         api.node.streams().check_list().await?;
@@ -94,7 +94,7 @@ struct SaveQuery {
 }
 
 async fn save(Call { api, client, query }: Call<SaveQuery>, path: InPath) -> Result<Response, Refusal> {
-    client.may_administer()?;
+    client.may_define()?;
     let name = parse_name(&path_parameter(path)?)?;
     may_read(&client, &api.node.streams().find(&name).await?.settings)?;
     may_receive_events_of(&api.node, client.caller(), &name)?;

@@ -8,8 +8,8 @@ use axum::response::{IntoResponse, Response};
 use bellwether::audit;
 use bellwether::messages::{ContentType, MessageJson};
 use bellwether::streams::{
-    Append, Appended, Bucket, Expect, Keeps, KeyCondition, KeyOutcome, MAX_MESSAGES_PER_TOPIC, Protected, Protections,
-    ReadStream, StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings, Streams,
+    Append, Appended, Bucket, Expect, Hiding, Keeps, KeyCondition, KeyOutcome, MAX_MESSAGES_PER_TOPIC, Protected,
+    Protections, ReadStream, StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings, Streams,
 };
 use bellwether::{Draft, Pattern};
 use bellwether_delivery::{
@@ -84,7 +84,7 @@ list_routes! {
     /// body? {history?: 1..1000, max_age_ms?: count|text (30d)|null, max_bytes?: count|text (1GiB)|null, copies?: 0..4}
     /// 200 Bucket - the bucket as it is now
     /// 201 Bucket - the new bucket
-    PUT "/v1/kv/{bucket}" put_bucket = put, needs Administer, with BUCKET_NAME,
+    PUT "/v1/kv/{bucket}" put_bucket = put, needs Define, with BUCKET_NAME,
         errors BadField HomeAway StreamLost TooFewCopies StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Delete a bucket with all its values
@@ -566,8 +566,9 @@ pub(crate) async fn unset(
         };
         let (topic, streams) = (Pattern::from(change.draft.topic.clone()), api.node.streams());
         if newest > 1 {
+            let hiding = Hiding::of_client(client.has_administer_permission());
             streams
-                .purge(&change.found.info.name, Some(topic), Some(newest - 1))
+                .purge_hiding(&change.found.info.name, Some(topic), Some(newest - 1), hiding)
                 .await?;
         }
     }

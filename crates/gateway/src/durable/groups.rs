@@ -8,8 +8,9 @@ use bellwether::audit::Change;
 use bellwether::streams::StreamSettings;
 use bellwether::work::{GroupBegin, GroupError, GroupFigures, GroupName, GroupSettings};
 use bellwether::{Node, NodeId};
+use bellwether_access::covers_all;
 use bellwether_delivery::{Refusal, check_has_own_settings, may_affect_endpoint, may_receive_all, pattern_warning};
-use bellwether_delivery::{Selecting, may_define};
+use bellwether_delivery::{Selecting, may_define, may_replace};
 use bellwether_text::quantity::Unit;
 use bellwether_text::without_middle;
 use serde::{Deserialize, Serialize};
@@ -78,7 +79,7 @@ list_routes! {
     ///   paused_until?: time|null, order_by?: text (level:2)|null}
     /// 200 Group - the group as it is now
     /// 201 Group - the new group
-    PUT "/v1/groups/{group}" put_group = put, needs Administer, with GROUP_NAME,
+    PUT "/v1/groups/{group}" put_group = put, needs Define, with GROUP_NAME,
         errors BadQuery UnknownGroup UnknownStream OtherGroup TooManyGroups Stopping;
 
     /// Delete a work group
@@ -194,6 +195,14 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         .as_ref()
         .map(|group| Selecting::Group(group.instance, &group.patterns));
     may_define(&client, Selecting::Group(settings.instance, patterns), selecting)?;
+    let mut in_force = settings.clone();
+    if stream
+        .as_ref()
+        .is_some_and(|stream| covers_all(stream.instance, patterns, &stream.patterns))
+    {
+        in_force.patterns.clear();
+    }
+    may_replace(&client, &in_force, present.as_ref())?;
     let before = json!(present);
     let is_new = api.node.set_group(&name, settings)?;
     tracing::info!(group = %name, by = client.name(), is_new, "a client has set a work group");

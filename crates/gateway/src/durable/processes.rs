@@ -6,13 +6,13 @@ use axum::body::Body;
 use axum::response::Response;
 use bellwether::audit::{Change, changed_fields};
 use bellwether::processes::{
-    Continuation, MAX_LISTED_RUNS, ProcessInfo, ProcessSettings, Processes, RunFigures, RunState, Step,
+    Continuation, MAX_LISTED_RUNS, ProcessError, ProcessInfo, ProcessSettings, Processes, RunFigures, RunState, Step,
 };
 use bellwether::streams::{Failover, Keeps, StreamName};
 use bellwether::work::GroupName;
 use bellwether::{Node, NodeId, Topic};
 use bellwether_delivery::{Refusal, may_receive_events_of};
-use bellwether_delivery::{Selecting, may_define};
+use bellwether_delivery::{Selecting, may_define, may_replace};
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ list_routes! {
     ///   max_running?: 1..100000, keep?: count|text (30d), copies?: 0..4}
     /// 200 Process - the process as it is now
     /// 201 Process - the new process
-    PUT "/v1/processes/{process}" put_process = put, needs Administer, with NAME,
+    PUT "/v1/processes/{process}" put_process = put, needs Define, with NAME,
         errors BadQuery UnknownStream HomeAway StreamLost TooFewCopies ProcessConflict StreamConflict OtherGroup TooManyStreams
         TooManyGroups StorageFailed Stopping;
 
@@ -200,7 +200,11 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     (keeps.copies, has_no_keep) = (is_left_out("copies"), is_left_out("keep"));
     let mut settings = parse_settings(&name, body)?;
     let events = api.node.streams().find(&settings.stream).await?.settings;
-    let before = processes.find(&name).await.ok().map(|known| known.settings);
+    let before = match processes.find(&name).await {
+        // What an account may change depends on the present settings, so it needs a certain answer.
+        Err(err) if client.only_defines() && !matches!(err, ProcessError::Unknown { .. }) => return Err(err.into()),
+        found => found.ok().map(|known| known.settings),
+    };
     let present = before
         .as_ref()
         .and_then(|before| api.node.streams().get(&before.stream));
@@ -209,6 +213,11 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     if let Some(before) = before.as_ref().filter(|_| has_no_keep) {
         settings.keep = before.keep;
     }
+    let mut in_force = settings.clone();
+    if let Some(before) = before.as_ref().filter(|_| keeps.copies) {
+        in_force.copies = before.copies;
+    }
+    may_replace(&client, &in_force, before.as_ref())?;
     let warning = settings.warning();
     let is_new = processes.set_with(&name, settings, keeps).await?;
     let info = processes.find(&name).await?;

@@ -15,7 +15,7 @@ use bellwether::streams::{
 };
 use bellwether::{Node, NodeId};
 use bellwether_delivery::{Reason, Refusal, pattern_warning};
-use bellwether_delivery::{Selecting, may_define};
+use bellwether_delivery::{Selecting, may_define, may_replace};
 use bellwether_message::views::stream::ListedStream;
 use bellwether_text::quantity::Unit;
 use bellwether_text::{excerpt, with_causes, without_middle};
@@ -105,7 +105,7 @@ list_routes! {
     ///   when_full?: 'remove_oldest'|'refuse', when_done?: 'keep'|'remove', copies?: 0..4}
     /// 200 Stream - the stream as it is now
     /// 201 Stream - the new stream
-    PUT "/v1/streams/{stream}" put_stream = put, needs Administer, with STREAM_NAME,
+    PUT "/v1/streams/{stream}" put_stream = put, needs Define, with STREAM_NAME,
         errors HomeAway StreamLost TooFewCopies StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Give a stream another home
@@ -255,11 +255,21 @@ impl HomeQuery {
         let (streams, asked) = (api.node.streams(), home.as_ref());
         let may_read_all = Pattern::new("*").is_ok_and(|all| client.has_work_permission(settings.instance, &all));
         let present = match asked.is_some() || !may_read_all {
+            // What an account may change depends on the present settings, so it needs a certain answer.
+            _ if client.only_defines() => match streams.find(name).await {
+                Err(StreamError::Unknown { .. }) => None,
+                found => Some(found?),
+            },
             true => streams.find(name).await.ok(),
             false => streams.get(name),
         };
         let selecting = present.as_ref().map(|present| Selecting::Stream(&present.settings));
         may_define(client, Selecting::Stream(&settings), selecting)?;
+        if let Some(present) = &present {
+            let mut in_force = settings.clone();
+            keeps.apply(&mut in_force, &present.settings);
+            may_replace(client, &in_force, Some(&present.settings))?;
+        }
         let present = present.map(|known| known.home).filter(|_| asked.is_some());
         if let Some(present) = present.filter(|present| Some(present) != asked) {
             let words = format!("`{present}` keeps the stream `{name}` already: leave out `home`, or move the stream");

@@ -8,8 +8,8 @@ use axum::extract::{FromRequestParts, OptionalFromRequestParts, Request};
 use axum::http::request::Parts;
 use bellwether::Node;
 use bellwether::audit::Change;
-use bellwether_access::{ANONYMOUS, Caller, Credentials, LimitExceeded, Session};
-use bellwether_delivery::{Reason, Refusal, Transport, open_session, refuse_user};
+use bellwether_access::{ANONYMOUS, Caller, LimitExceeded, Session};
+use bellwether_delivery::{Arrival, Reason, Refusal, open_session, refuse_user};
 
 use crate::api::Api;
 use crate::http::credentials::{has_query_token, misplaced_token, take_token};
@@ -46,10 +46,12 @@ impl Client {
             return Ok(());
         }
         self.may_administer_endpoints().map_err(|denied| {
-            let words = format!(
-                "`{}` may not silence alerts; that needs the role `operator`, or the permission `administer_endpoints`",
-                denied.principal
-            );
+            let words = self.refusal_of_account("silence alerts").unwrap_or_else(|| {
+                format!(
+                    "`{}` may not silence alerts; that needs the role `operator`, or the permission `administer_endpoints`",
+                    denied.principal
+                )
+            });
             Refusal::new(Reason::Denied, words)
         })
     }
@@ -73,7 +75,7 @@ impl Deref for Client {
 /// ask for a token.
 pub(crate) fn authenticate(
     api: &Api,
-    peer: Transport,
+    arrival: &Arrival,
     class: Class,
     request: &mut Request,
 ) -> Result<(Option<Client>, bool), Refusal> {
@@ -84,20 +86,17 @@ pub(crate) fn authenticate(
     };
     let had_query_token = has_query_token(request);
     let token = match take_token(request) {
-        // An open node requires no credentials. A proxy may pass on credentials that it has requested for itself.
-        Err(_) if peer != Transport::Team && access.is_open() => Ok(None),
+        // This node requires no credentials. A proxy may pass on credentials that it has requested for itself.
+        Err(_) if !access.is_closed() && !arrival.has_only_rights_of_token(access) => Ok(None),
         token => token,
     };
-    if is_open
-        && (peer == Transport::Team || !access.serves_anonymous())
-        && matches!(&token, Ok(token) if matches!(peer.credentials(token.as_deref()), Credentials::Anonymous))
-    {
+    if is_open && matches!(token, Ok(None)) && arrival.needs_token(access) {
         // A health probe has no credentials and needs no permission, so it must not count as a refusal. The header tells
         // the dashboard to ask for a token before its first request.
         return Ok((None, true));
     }
     let session = token.and_then(|token| {
-        let caller = match peer.authenticate(access, token.as_deref()) {
+        let caller = match arrival.authenticate(access, token.as_deref()) {
             Err(_) if had_query_token && token.is_none() => return Err(misplaced_token()),
             caller => caller?,
         };

@@ -64,6 +64,7 @@ async fn serve_client(
     stop: CancellationToken,
 ) {
     let address = client.origin();
+    let account = client.account(&api.access).await;
     let opened = tokio::select! {
         // Boxed, since a handshake of TLS is larger than all that follows.
         opened = Box::pin(client.open()) => opened,
@@ -81,6 +82,7 @@ async fn serve_client(
     let connection = Arc::new(Connection {
         api,
         transport,
+        account,
         handover: handover.clone(),
         beyond: is_extra.then_some(idle.places),
     });

@@ -9,7 +9,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::{Need, ReadRoom, ReaderKind};
-use bellwether_delivery::{Handover, Place, Refusal, Transport};
+use bellwether_access::LocalAccount;
+use bellwether_delivery::{Arrival, Handover, Place, Refusal, Transport};
 
 use crate::api::Api;
 use crate::http::admission::{MaxKept, Unloaded};
@@ -22,9 +23,20 @@ use crate::routes::{self, Authentication, Found, Route};
 pub(crate) struct Connection {
     pub(crate) api: Api,
     pub(crate) transport: Transport,
+    pub(crate) account: Option<Arc<LocalAccount>>,
     pub(crate) handover: Handover,
     /// For a connection beyond the limits: the number of idle connections that its listener allows.
     pub(crate) beyond: Option<usize>,
+}
+
+impl Connection {
+    fn arrival(&self, is_forwarded: bool) -> Arrival {
+        Arrival {
+            transport: self.transport,
+            account: self.account.clone(),
+            is_forwarded,
+        }
+    }
 }
 
 /// What the guards have found out about a request. Handlers take their arguments from it.
@@ -67,7 +79,8 @@ async fn admit(connection: Arc<Connection>, mut request: Request) -> Response {
     if let Err(refusal) = admission::admit(&api.node, class, connection.beyond) {
         return ([(header::CONNECTION, HeaderValue::from_static("close"))], refusal).into_response();
     }
-    let (client, asks_for_token) = match client::authenticate(api, transport, class, &mut request) {
+    let arrival = connection.arrival(is_forwarded);
+    let (client, asks_for_token) = match client::authenticate(api, &arrival, class, &mut request) {
         Ok(authenticated) => authenticated,
         Err(refusal) => return refusal.into_response(),
     };
@@ -164,9 +177,8 @@ macro_rules! arguments {
 }
 
 arguments! {
-    Transport = |exchange| exchange.connection.transport;
+    Arrival = |exchange| exchange.connection.arrival(exchange.is_forwarded);
     Handover = |exchange| exchange.connection.handover.clone();
     Share = |exchange| exchange.share.clone();
     MaxKept = |exchange| exchange.max_kept;
-    forwarded::Forwarded = |exchange| Self(exchange.is_forwarded);
 }

@@ -19,9 +19,6 @@ const HEADERS: [&str; 7] = [
     "x-envoy-external-address",
 ];
 
-/// Whether a proxy has forwarded the request, as an argument of a handler.
-pub(crate) struct Forwarded(pub(crate) bool);
-
 /// Looks for a header of a proxy, and for a `Host` by which nobody can have dialed a listener on loopback. `is_on_loopback` is about
 /// the listener of the setting `http`.
 pub(crate) fn is_forwarded(headers: &HeaderMap, transport: Transport, is_on_loopback: bool) -> bool {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bellwether_access::{Access, LocalAccount};
 use bellwether_delivery::sockets::{listen, prepare};
-use bellwether_delivery::{ClientStream, Transport};
+use bellwether_delivery::{ClientStream, Transport, account_of};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::watch;
@@ -139,6 +140,14 @@ impl AcceptedConnection {
                 let (uid, gid) = (credentials.uid(), credentials.gid());
                 Ok((ClientStream::unix(stream), Transport::Unix { uid, gid }))
             }
+        }
+    }
+
+    /// The account of a client whose rights depend on it.
+    pub(crate) async fn account(&self, access: &Access) -> Option<Arc<LocalAccount>> {
+        match self {
+            Self::Tcp(stream, ..) => account_of(access, stream).await,
+            Self::Team(..) | Self::Unix(_) => None,
         }
     }
 

@@ -38,7 +38,7 @@ list_routes! {
     /// 200 {name: text, instance: Instance, topics: text[], versions: count[], version present: count, schema: any,
     ///   new: boolean, warning?: text} - the type, and the version that has this schema
     /// EventType = {name: text, instance: Instance, topics: text[], versions: count[], version present: count, schema: any}
-    PUT "/v1/catalogue/{instance}/{tag}" put_event_type = put, needs Administer,
+    PUT "/v1/catalogue/{instance}/{tag}" put_event_type = put, needs Define,
         errors BadInstance BadQuery BadPattern ReservedTopic BadSchema TooManyTypes TypeConflict NotStored Stopping;
 
     /// Remove an event type with all its versions

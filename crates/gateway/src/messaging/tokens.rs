@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use bellwether::Timestamp;
 use bellwether::catalogue::Reason as Violation;
 use bellwether_access::{Caller, ClaimsError, LimitsOverride, Permission, TokenId, UserTokenError, UserTokenRequest};
-use bellwether_delivery::{Reason, Refusal, Transport};
+use bellwether_delivery::{Arrival, Reason, Refusal, Transport};
 use bellwether_text::{excerpt, quantity};
 use serde::Deserialize;
 use serde_json::json;
@@ -17,7 +17,6 @@ use serde_json::value::RawValue;
 
 use crate::http::body::read_json;
 use crate::http::credentials::bearer;
-use crate::http::forwarded::Forwarded;
 use crate::http::request::{Call, InPath, name_to_block, not_a_duration, path_parameter};
 use crate::http::response::json;
 use crate::routes::list_routes;
@@ -54,17 +53,15 @@ struct Wanted {
 }
 
 /// The principal on whose behalf a request makes or ends tokens.
-fn maker_of(
-    Call { api, client, .. }: &Call,
-    Forwarded(is_forwarded): Forwarded,
-    headers: &HeaderMap,
-) -> Result<Caller, Refusal> {
+fn maker_of(Call { api, client, .. }: &Call, arrival: &Arrival, headers: &HeaderMap) -> Result<Caller, Refusal> {
     let maker = match bearer(headers) {
         // A node without access control has not verified it, but the token of a user depends on that of its maker.
-        Ok(Some(token)) if client.token_name().is_none() => Transport::Team.authenticate(&api.access, Some(&token))?,
+        Ok(Some(token)) if client.token_name().is_none() => {
+            Arrival::from(Transport::Team).authenticate(&api.access, Some(&token))?
+        }
         _ => client.caller().clone(),
     };
-    if is_forwarded && maker.token_name().is_none() {
+    if arrival.is_forwarded && maker.token_name().is_none() {
         let words = "a request that a proxy has forwarded needs a token of its own to make or end tokens; ask the node directly";
         return Err(Refusal::new(Reason::Denied, words));
     }
@@ -72,15 +69,15 @@ fn maker_of(
     Ok(maker)
 }
 
-async fn end(call: Call, forwarded: Forwarded, headers: HeaderMap, path: InPath) -> Result<Response, Refusal> {
-    let (maker, name) = (maker_of(&call, forwarded, &headers)?, path_parameter(path)?);
+async fn end(call: Call, arrival: Arrival, headers: HeaderMap, path: InPath) -> Result<Response, Refusal> {
+    let (maker, name) = (maker_of(&call, &arrival, &headers)?, path_parameter(path)?);
     let user = name_to_block(format!("user:{}", name.strip_prefix("user:").unwrap_or(&name)))?;
     let team = call.api.node.alerts().team();
     Ok(json(&team.end_tokens(maker.name(), &user).await?))
 }
 
-async fn make(call: Call, forwarded: Forwarded, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
-    let maker = maker_of(&call, forwarded, &headers)?;
+async fn make(call: Call, arrival: Arrival, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
+    let maker = maker_of(&call, &arrival, &headers)?;
     let wanted: Wanted = read_json(body, BODY_BYTES).await?;
     let age = wanted.expires.map_or(Ok(DEFAULT_AGE), |text| {
         quantity::duration(&text).ok_or_else(|| not_a_duration("expires", "15m", &text))

@@ -169,7 +169,11 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
         // As `check_resolution` does, but the request still acknowledges a `node_failure`.
         if alerts.is_node_failure(&alert_id) == Some(true) {
             message.resolution = None;
-            (ack.note, hint) = (ack.note.or(ack.resolution.take()), Some(NOT_RESOLVED.to_owned()));
+            ack.note = ack.note.or(ack.resolution.take());
+            let of_account = client.refusal_of_account("make the mesh forget a node");
+            hint = Some(of_account.map_or(NOT_RESOLVED.to_owned(), |words| {
+                format!("it is only acknowledged: {words}")
+            }));
         }
         message.proposed_resolution = ack.resolution.clone();
     }

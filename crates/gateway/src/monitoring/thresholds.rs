@@ -41,7 +41,7 @@ list_routes! {
     /// body ThresholdRule
     /// 200 ThresholdRule - the complete rule. For the mesh, it has the number of matching series, and the nodes that have not
     ///   confirmed it, or have a rule of their own with this id; `too_old` is always empty
-    PUT "/v1/thresholds/{id}" put_threshold = put, needs Administer, errors BadQuery TooManyThresholds UnknownType;
+    PUT "/v1/thresholds/{id}" put_threshold = put, needs Define, errors BadQuery TooManyThresholds UnknownType;
 
     /// Remove a threshold of this node, or else of the mesh, and end its alerts
     /// {id} text<128> - id of the rule
@@ -87,6 +87,16 @@ pub(crate) async fn put(
     let threshold = parse(id, read_json(body, RULE_BYTES).await?, is_for_mesh)?;
     let (id, is_for_mesh) = (&threshold.rule.id, threshold.scope == ThresholdScope::Mesh);
     let before = find(&api.node, id, is_for_mesh);
+    // Another rule with this id, in whatever scope, would end its alerts.
+    let known = api.node.internals().metric_table().thresholds();
+    if known
+        .iter()
+        .any(|known| known.rule.id == *id && known.rule != threshold.rule)
+    {
+        client.may_administer().map_err(|denied| {
+            Refusal::from(denied).map_words(|words| format!("there is another threshold with this id, and {words}"))
+        })?;
+    }
     api.node
         .internals()
         .metric_table()

@@ -74,6 +74,8 @@ pub(crate) struct Route {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Need {
     Administer,
+    /// To administer, or to be a local account. The handler checks that nothing is discarded.
+    Define,
     AdministerEndpoints,
     Silence,
     MakeTokens,
@@ -94,6 +96,7 @@ impl Need {
         let client = client.ok_or_else(|| Refusal::new(Reason::Internal, "the request was not authenticated"))?;
         Ok(match self {
             Self::Administer => client.may_administer(),
+            Self::Define => client.may_define(),
             Self::AdministerEndpoints => client.may_administer_endpoints(),
             Self::Silence => return client.may_silence(),
             Self::MakeTokens => client.may_make_tokens(),

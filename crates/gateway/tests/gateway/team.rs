@@ -134,9 +134,14 @@ async fn each_role_may_do_its_work_and_no_more() {
         }
         let mut me = server.client_with(&role.grant()).await.get("/v1/me").await.json();
         assert!(me.as_object_mut().unwrap().remove("expires_at").unwrap().is_string());
+        let closed = me.as_object_mut().unwrap().remove("closed_instances").unwrap();
+        assert_eq!(
+            closed.as_array().unwrap().len(),
+            if role == Role::Admin { 0 } else { 5 }
+        );
         assert_eq!(
             me,
-            json!({"name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0, "team_urls": []})
+            json!({"name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0, "team_urls": [], "accounts_unknown": false})
         );
     }
     let mut operator = server.client_with(&Role::Operator.grant()).await;

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::views::ClientInfo;
-use bellwether_message::{Epoch, Instance, KeyRing, Sealer, Source, SubscriptionScope, Timestamp, WallClock};
+use bellwether_message::{Envelope, Epoch, Instance, KeyRing, Sealer, Source, SubscriptionScope, Timestamp, WallClock};
 use tokio::sync::{Notify, Semaphore};
 
 pub use self::capacity::FreeCapacity;
@@ -80,6 +80,14 @@ pub struct Broker {
     reads_history: bool,
     /// Whether these subscriptions are answered before other nodes have confirmed them.
     answers_at_once: bool,
+    /// What the replays made through this handle [leave out](Self::withholding).
+    withheld: Option<Arc<dyn Withheld>>,
+}
+
+/// Messages that the nodes still retain, but that replays must leave out.
+pub trait Withheld: std::fmt::Debug + Send + Sync {
+    /// Whether a message is one of them.
+    fn has(&self, message: &Envelope) -> bool;
 }
 
 /// What a subscription of an application's user may take of the limits that all clients share.
@@ -169,6 +177,7 @@ impl Broker {
             catches_up_since: None,
             reads_history: false,
             answers_at_once: false,
+            withheld: None,
         }
     }
 
@@ -195,6 +204,7 @@ impl Broker {
             catches_up_since: None,
             reads_history: false,
             answers_at_once: false,
+            withheld: None,
         }
     }
 

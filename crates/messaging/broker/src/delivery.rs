@@ -110,6 +110,8 @@ named! {
         Unreachable = "unreachable",
         /// The files of the node that published them are damaged.
         Storage = "storage",
+        /// They were purged from their stream. Only a replay has such a gap.
+        Purged = "purged",
     }
 }
 

@@ -22,6 +22,7 @@ const NOTICES: &str = "notices";
 const SILENCES: &str = "silences";
 const INVENTORIES: &str = "inventories";
 const REVOKED: &str = "revoked-tokens";
+const PURGED: &str = "purged";
 const STOPS: &str = "stops";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
@@ -138,6 +139,11 @@ impl StateFolder {
         Self::new(data_dir.join(REVOKED), "which tokens are revoked")
     }
 
+    /// The folder with the places of purged messages in the feeds of all nodes.
+    pub fn purged(data_dir: &Path) -> Self {
+        Self::new(data_dir.join(PURGED), "which messages were purged")
+    }
+
     /// The folder with the ends of the feeds at the last clean stops.
     pub fn stops(data_dir: &Path) -> Self {
         Self::new(data_dir.join(STOPS), "the last seqs at clean stops")
@@ -172,6 +178,7 @@ impl StateFolder {
             Self::silences(data_dir),
             Self::inventories(data_dir),
             Self::revoked_tokens(data_dir),
+            Self::purged(data_dir),
             Self::stops(data_dir),
         ];
         for node in nodes(STREAMS)? {

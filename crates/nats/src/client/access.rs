@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether::Timestamp;
 use bellwether_access::{AuthenticateError, LimitExceeded, Limits, PolicyWatch, Session};
-use bellwether_delivery::{Transport, refuse_user};
+use bellwether_delivery::{Arrival, Transport, refuse_user};
 
 use super::{Client, Outcome};
 use crate::connect::ConnectOptions;
@@ -51,7 +51,11 @@ impl Client {
 
     /// `name` is what the client calls itself.
     pub(super) fn authenticate(&mut self, token: Option<&str>, name: &str) -> Result<(), Fault> {
-        let authenticated = Transport::Tcp.authenticate(&self.server.access, token);
+        let arrival = Arrival {
+            account: self.account.clone(),
+            ..Transport::Tcp.into()
+        };
+        let authenticated = arrival.authenticate(&self.server.access, token);
         let authenticated = authenticated.and_then(|caller| refuse_user(&caller, "use NATS").map(|()| caller));
         let caller = authenticated.map_err(|refusal| {
             tracing::debug!(err = refusal.words(), "NATS client refused");

@@ -203,7 +203,7 @@ mod tests {
         let address = "127.0.0.1:4222".parse().unwrap();
         let (_urls, urls) = watch::channel(Arc::default());
         let server = ServerContext::new(node, access, NatsSettings::new(address), address, urls);
-        Client::new(Arc::new(server), 1, address).unwrap()
+        Client::new(Arc::new(server), 1, address, None).unwrap()
     }
 
     /// The messages that share memory were hashed together. Only the first message is checked and published alone, although

@@ -41,8 +41,8 @@ pub use bellwether_streams::{
 };
 #[doc(hidden)]
 pub use bellwether_streams::{
-    Additions, Examination, KeyOutcome, Level, ORIGIN_STATED, Protected, Protections, QueuedAppend, Republish, Views,
-    overlap,
+    Additions, Examination, Hiding, KeyOutcome, Level, ORIGIN_STATED, Protected, Protections, QueuedAppend, Republish,
+    Views, overlap,
 };
 #[doc(inline)]
 pub use bellwether_streams::{Failover, ProblemKind, ProblemLevel, StreamProblem, VoterInfo, VoterState};
@@ -66,9 +66,14 @@ pub(crate) struct HostOfStreams {
     pub(crate) event_types: EventTypes,
     pub(crate) reporting: ReportingNode,
     pub(crate) spans: Option<Arc<dyn PublishObserver>>,
+    pub(crate) with_history: Vec<Instance>,
 }
 
 impl Host for HostOfStreams {
+    fn reads_history(&self, instance: Instance) -> bool {
+        self.with_history.contains(&instance)
+    }
+
     fn name_version(&self, instance: Instance, draft: &mut Draft) {
         self.event_types.name_version(instance, draft);
     }

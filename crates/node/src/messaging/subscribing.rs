@@ -46,7 +46,7 @@ impl Node {
     ///
     /// Each node replays its own feeds, including feeds of earlier epochs if it keeps them on disk. They are merged by
     /// time, each in its own order, and continue with new messages without losing or repeating any. Messages that are
-    /// no longer kept are reported as gaps. [`Delivery::Live`](crate::Delivery::Live) marks the end of the replay and
+    /// no longer kept, or were purged from a stream, are reported as gaps. [`Delivery::Live`](crate::Delivery::Live) marks the end of the replay and
     /// names the nodes that have not answered. Their messages follow as soon as they are back.
     ///
     /// # Errors
@@ -215,7 +215,8 @@ impl Internals<'_> {
             .for_user(user)
             .at_pace(pace)
             .in_scope(scope)
-            .answering_at_once(answers_at_once);
+            .answering_at_once(answers_at_once)
+            .withholding(crate::hooks::withheld_from_replays(self.node));
         let broker = broker.reading_history(reads_history && self.node.reads_history(instance));
         let (mesh, supervisor) = (self.node.mesh(), self.node.supervisor());
         let subscription =

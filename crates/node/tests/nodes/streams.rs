@@ -13,6 +13,7 @@ pub(crate) mod elections;
 mod files;
 mod first_positions;
 pub(crate) mod of_the_mesh;
+mod purged;
 mod readers;
 mod successors;
 mod views;

@@ -108,7 +108,7 @@ layer! {
     };
 
     /// TCP address for HTTP clients, or "off". The default accepts this host only, because without a table [access]
-    /// every client may publish and subscribe.
+    /// clients need no token.
     http: String = "127.0.0.1:7480" => http {
         at_restart: true,
         unset: "off",
@@ -174,7 +174,7 @@ layer! {
     http_hosts: Vec<String> = [] => http_hosts {};
 
     /// Origins of web pages that may use this node from a browser, such as "http://localhost:5173". They have the rights
-    /// of their token, and all rights without a table [access].
+    /// of their token, and without a table [access] those of the browser's account.
     http_origins: Vec<String> = [] => http_origins {};
 
     /// Networks to which this node sends for endpoints that clients define (`bellwether endpoints set`): "10.0.0.0/8",
@@ -291,6 +291,11 @@ layer! {
         range: within(4 << 20, 1 << 40, "bytes"),
         unset: "a fifth of the memory, at most 200 MiB",
     };
+
+    /// Without a table [access]: further accounts of this host that may do everything, by name or uid, such as "deploy" or
+    /// "1000"; "*" means all. Root, the node's account and the groups sudo and wheel always may. Others may not read logs,
+    /// delete, silence or control.
+    trusted_accounts: Vec<String> = [] => trusted_accounts {};
 }
 
 impl Layer {

@@ -158,8 +158,10 @@ pub struct Config {
     pub team_url: Option<TeamUrl>,
     /// Certificate of the team listener. Default `None`: [`tls`](Self::tls), or else a certificate that the node makes.
     pub team_tls: Option<TlsFiles>,
-    /// Access control. Default `None`: every client may do everything.
+    /// Access control. Default `None`: clients need no token, and `bellwether start` gives them rights by their accounts.
     pub access: Option<AccessSettings>,
+    /// Further accounts that may do everything at `bellwether start` without [`access`](Self::access): names, uids, or `*`.
+    pub trusted_accounts: Vec<String>,
     /// Limits of each principal that has none of its own.
     pub limits: Limits,
     /// Addresses at which to find the first members: `host:port`, `ip:port` or `[ipv6]:port`, resolved at every
@@ -243,6 +245,7 @@ impl Config {
             team_url: None,
             team_tls: None,
             access: None,
+            trusted_accounts: Vec::new(),
             limits: Limits::default(),
             seeds: Vec::new(),
             data_dir: None,

@@ -94,6 +94,11 @@ pub enum DoorProblem {
         "`{given}` cannot be used: {why}; write the URL that browsers dial, such as https://web-1.example.com:7443"
     )]
     TeamUrl { given: String, why: &'static str },
+    /// An entry of `trusted_accounts` that can name no account.
+    #[error(
+        "`{given}` is not an account; write one name or uid in each entry, such as \"deploy\" or \"1000\", or \"*\" for all"
+    )]
+    Account { given: String },
     /// Only one of the two TLS files of the team listener was given.
     #[error("give `team_certificate` and `team_key` together")]
     HalfTeamTls,
@@ -223,8 +228,22 @@ impl Config {
                 return Err(listener_error(setting, DoorProblem::Origin { given }));
             }
         }
+        for (index, account) in self.trusted_accounts.iter().enumerate() {
+            if !is_account(account) {
+                let given = excerpt(account);
+                let setting = self.origins.setting(&format!("trusted_accounts[{index}]"));
+                return Err(listener_error(setting, DoorProblem::Account { given }));
+            }
+        }
         Ok(())
     }
+}
+
+/// Directories allow nearly any name, such as `ann@example.com`. This refuses what was meant as a list, a pattern or a group.
+fn is_account(text: &str) -> bool {
+    let is_foreign =
+        |character: char| character.is_whitespace() || character.is_control() || ",;:*".contains(character);
+    text == "*" || !(text.is_empty() || text.starts_with(['%', '@']) || text.contains(is_foreign))
 }
 
 fn listener_error(setting: Setting, problem: DoorProblem) -> ConfigError {

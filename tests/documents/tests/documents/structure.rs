@@ -7,7 +7,7 @@ use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
 /// The folders of `streams/src`, from the top. Each uses only those after it.
-const STREAMS: [&str; 12] = [
+const STREAMS: [&str; 13] = [
     "api",
     "router",
     "backup",
@@ -16,6 +16,7 @@ const STREAMS: [&str; 12] = [
     "copies",
     "log",
     "directory",
+    "purged",
     "context",
     "questions",
     "requests",

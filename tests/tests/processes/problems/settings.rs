@@ -50,10 +50,11 @@ pub(super) async fn have_too_few_domains(mut stage: Stage) {
 }
 
 pub(super) async fn leave_a_node_open_to_a_proxy(mut stage: Stage) {
+    stage.configure("a", "insecure_doors = true");
     stage.join("w a").await;
     let _proxy = Clients::of(stage.node("a").http()).repeat_with("X-Forwarded-For: 192.0.2.7", "GET /v1/members");
     check(&mut stage, "open_to_proxy:a", async |stage| {
-        stage.configure("a", "alerting.forwarded_requests = false");
+        stage.configure("a", "insecure_doors = true\nalerting.forwarded_requests = false");
         stage.reload("a").await;
     })
     .await;

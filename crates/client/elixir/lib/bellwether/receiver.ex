@@ -23,7 +23,7 @@ defmodule Bellwether.Receiver do
   @no_reach %{joined: false, unreached: [], unreached_zones: []}
 
   @causes Map.new(
-            ~w(slow_subscriber link_overrun backlog_overrun restarted unverified unreachable storage)a,
+            ~w(slow_subscriber link_overrun backlog_overrun restarted unverified unreachable storage purged)a,
             &{Atom.to_string(&1), &1}
           )
 

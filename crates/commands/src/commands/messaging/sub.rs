@@ -51,6 +51,7 @@ pub(crate) struct Sub {
 impl Sub {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let subscribe = Subscribe {
+            skips_closed_instances: false,
             patterns: self.patterns()?,
             node: self.node,
             from: self.period.beginning(self.from)?,

@@ -21,6 +21,7 @@ use self::notice::{REACHES_AGAIN, notice_of, notice_text, subscribed_text};
 use crate::connect::ConnectOptions;
 use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output::{Colour, Format, Output, Paint, printable};
+use crate::own_rights::{ClosedInstance, OwnRights};
 use crate::past::End;
 use crate::runtime::block_on;
 use crate::theme::{PrintOptions, Renderer};
@@ -28,6 +29,8 @@ use crate::theme::{PrintOptions, Renderer};
 pub(crate) struct Subscribe {
     pub(crate) node: ConnectOptions,
     pub(crate) patterns: Vec<(Instance, Pattern)>,
+    /// Whether to leave out the instances in which the client may receive nothing, instead of failing.
+    pub(crate) skips_closed_instances: bool,
     /// Where to start; `None`: live.
     pub(crate) from: Option<Beginning>,
     /// Where to end; `None`: the command waits for new messages.
@@ -47,10 +50,13 @@ pub(crate) struct Subscribe {
 }
 
 impl Subscribe {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(mut self) -> Result<(), Failure> {
         let (format, _) = self.print.format_and_theme()?;
         block_on(async {
             let client = self.node.connect().await?;
+            if self.skips_closed_instances {
+                self.skip_closed_instances(&client).await;
+            }
             name_strangers(&client, self.filter.origins()).await;
             if let Some(until) = self.until {
                 let subscriptions = self.open_each(&client).await?;
@@ -60,6 +66,18 @@ impl Subscribe {
             let mut subscription = opened.map_err(|err| self.subscribe_failure(err))?;
             self.printer(format).print_all(&mut subscription).await
         })
+    }
+
+    async fn skip_closed_instances(&mut self, client: &Client) {
+        let closed = OwnRights::ask(client).await.closed_instances;
+        // With nothing left, the node's refusal is the better answer.
+        if closed.len() == Instance::COUNT {
+            return;
+        }
+        for ClosedInstance { instance, reason } in closed {
+            print_stderr(format_args!("-- {instance} is left out: {}", printable(&reason)));
+            self.patterns.retain(|(wanted, _)| *wanted != instance);
+        }
     }
 
     /// Has the node select the origins, because only the node knows which absent nodes may have their messages.

@@ -17,7 +17,7 @@ use crate::theme::PrintOptions;
 /// Follow the messages of all instances, or search recent ones
 #[derive(Debug, Args)]
 pub(crate) struct Tail {
-    /// Instances to follow, each with an optional topic pattern [default: all ten]
+    /// Instances to follow, each with an optional topic pattern [default: all that you may read]
     #[arg(value_name = "INSTANCE[/PATTERN]", value_parser = instance_pattern)]
     patterns: Vec<(Instance, Pattern)>,
     /// Start with the last N messages of each instance that the nodes retain, one instance after the other; counted
@@ -72,6 +72,7 @@ impl Tail {
                 without_reserved: !self.patterns.iter().any(is_reserved),
                 ..Filter::new(&self.origins, &self.grep.unwrap_or_default(), self.severity)
             },
+            skips_closed_instances: self.patterns.is_empty(),
             patterns: match self.patterns.is_empty() {
                 true => Instance::ALL.map(|instance| (instance, all_topics())).into(),
                 false => self.patterns,

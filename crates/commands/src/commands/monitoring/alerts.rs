@@ -114,6 +114,7 @@ impl Alerts {
     fn history(self) -> Result<Subscribe, Failure> {
         let (node, output) = self.node.into_parts();
         Ok(Subscribe {
+            skips_closed_instances: false,
             node,
             patterns: vec![(Instance::Alerts, all_topics())],
             from: self.period.beginning(None)?,

@@ -9,6 +9,7 @@ mod listeners;
 mod listeners_thread;
 mod live_settings;
 mod names;
+mod policy;
 mod refusals;
 mod reload;
 mod revoked_file;
@@ -139,7 +140,9 @@ impl Bound {
             None if settings.throwaway.is_some() => Some(files::random_token_keys(config)?),
             keys => keys,
         };
-        let (listeners, live_settings) = Listeners::bind(config, keys, control).context("cannot serve clients")?;
+        let surroundings = policy::Surroundings::find(settings.throwaway.is_some());
+        let (listeners, live_settings) =
+            Listeners::bind(config, surroundings, keys, control).context("cannot serve clients")?;
         Ok(Self {
             listeners,
             live_settings,
@@ -485,6 +488,11 @@ fn log_addresses(node: &Node, listeners: &Listeners, config: &Config) {
     team_url = config.team_url.as_ref().map(ToString::to_string),
             "started"
         );
+    if listeners.access.is_blind_to_accounts() {
+        tracing::warn!(
+            "this system does not tell who connects, so every account of this host may do everything; `[access]` limits them"
+        );
+    }
     if are_insecure(config) {
         tracing::warn!("`insecure_doors` is set: clients on other hosts are served without TLS or an `[access]` table");
     }

@@ -13,6 +13,7 @@ use crate::backup::Restores;
 use crate::context::{Host, NodeContext, NodeParts};
 use crate::copies::Copies;
 use crate::directory::Directory;
+use crate::purged::PurgedMessages;
 use crate::requests::{Append, AppendError, StreamError};
 use crate::router::Router;
 use crate::rules::{Definition, Expect, StreamName, StreamSettings};
@@ -35,9 +36,10 @@ impl NodeStreams {
     /// Reads which streams there are.
     pub fn new(parts: NodeParts<'_>) -> Arc<Self> {
         let folder = StateFolder::streams(parts.data_dir, &parts.broker.source().node);
+        let purged = PurgedMessages::open(parts.disk.clone(), parts.data_dir);
         let node = Arc::new(NodeContext::new(parts, folder.path.clone()));
         let directory = Arc::new(Directory::open(&node, folder));
-        let serving = Serving::new(&directory);
+        let serving = Serving::new(&directory, purged);
         Arc::new(Self {
             restores: Arc::new(Restores::open(&serving)),
             node,
@@ -81,6 +83,8 @@ impl NodeStreams {
         }
         let following = self.serving.clone().follow_definitions();
         self.node.supervisor.spawn_forever("homes of streams", following);
+        let keeping = self.serving.purged.clone().keep(self.node.clone());
+        self.node.supervisor.spawn_forever("purged messages", keeping);
     }
 
     /// A stream whose files this node is still getting since its start, as long as that makes progress.
@@ -101,6 +105,11 @@ impl NodeStreams {
     /// The streams whose home is this node.
     pub fn served(&self) -> &ServedStreams {
         &self.served
+    }
+
+    /// The messages that the replays of programs leave out.
+    pub fn purged(&self) -> Arc<PurgedMessages> {
+        self.serving.purged.clone()
     }
 
     /// The copies that this node keeps.

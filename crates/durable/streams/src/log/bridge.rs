@@ -9,7 +9,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{FeedPosition, ResumeToken};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Envelope, Epoch, Instance, MessageId, NodeId, Source, Timestamp};
+use bellwether_message::{Envelope, Epoch, Instance, MessageId, NodeId, Place, Source, Timestamp};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, StreamLog, StreamScan};
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,8 @@ pub(crate) struct StoredPosition {
 #[derive(Debug)]
 pub(crate) struct Bridge {
     pub(crate) progress: Mutex<Progress>,
+    /// This node has published no appended message before this place. That is only known for a stream that is new.
+    pub(crate) publishes_from: Place,
     /// `None` once the bridge has begun.
     pub(crate) journal: Mutex<Option<Journal>>,
     /// Numbers of the messages that the bridge has published in the feed of this node, and not received yet, in
@@ -99,7 +101,13 @@ impl Bridge {
         if is_new {
             progress.write(&mut journal)?;
         }
+        let never_published = of_empty.filter(|_| is_new && definition.earlier_homes.is_empty());
+        let publishes_from = never_published.map(|settings| Place {
+            epoch: node.broker.source().epoch,
+            seq: node.broker.head(settings.instance) + 1,
+        });
         Ok(Self {
+            publishes_from: publishes_from.unwrap_or_default(),
             progress: Mutex::new(progress),
             journal: Mutex::new(Some(journal)),
             published: Mutex::new(Some(VecDeque::new())),

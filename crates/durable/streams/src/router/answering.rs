@@ -71,8 +71,12 @@ impl Router {
                 outcome::<Delete, _>(deleted.map(|was_there| self.directory.by_id(id).filter(|_| was_there)))
             }
             Question::Figures => reply::<Figures>(self.serving.figures_here().await),
-            Question::Purge(Purge(id, purge)) => {
-                outcome::<Purge, _>(async { self.serving.purge(&self.serving.open_own(id).await?, purge).await }.await)
+            Question::Purge(Purge(id, asked)) => {
+                let purging = async {
+                    let stream = self.serving.open_own(id).await?;
+                    self.serving.purge(&stream, asked.purge, asked.hiding).await
+                };
+                outcome::<Purge, _>(purging.await)
             }
             Question::PurgeDamaged(PurgeDamaged(id)) => {
                 outcome::<PurgeDamaged, _>(async { self.serving.open_own(id).await?.purge_damaged().await }.await)

@@ -28,7 +28,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bellwether::{Need, Node, NodeId, SMALL_BYTES};
 use bellwether_delivery::{
-    Handover, Message, Reason, Refusal, Transport, admit_without_socket, close_code, serve_without_socket, share_equal,
+    Arrival, Handover, Message, Reason, Refusal, Transport, admit_without_socket, close_code, serve_without_socket,
+    share_equal,
 };
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Raw, Subject};
@@ -84,9 +85,9 @@ pub(crate) async fn receive(
     params: Params,
     headers: HeaderMap,
     handover: Handover,
-    peer: Transport,
+    arrival: Arrival,
 ) -> Result<Response, PollError> {
-    check_listener(peer)?;
+    check_listener(arrival.transport)?;
     params.check_version()?;
     if let Some(token) = session_token(&headers, &params) {
         return Ok(exchange(&api, token, None).await);
@@ -96,7 +97,7 @@ pub(crate) async fn receive(
         None => bearer(&headers).map_err(Refusal::from)?,
     };
     let token = in_header.as_deref().or_else(|| params.get("token"));
-    open(&api, token, peer, &handover, &headers)
+    open(&api, token, &arrival, &handover, &headers)
 }
 
 /// Takes messages of the client.
@@ -104,10 +105,10 @@ pub(crate) async fn send(
     State(api): State<Api>,
     params: Params,
     headers: HeaderMap,
-    peer: Transport,
+    arrival: Arrival,
     body: Body,
 ) -> Result<Response, PollError> {
-    check_listener(peer)?;
+    check_listener(arrival.transport)?;
     let Some(token) = session_token(&headers, &params) else {
         return Ok(response(ended(Ended { code: None })));
     };
@@ -185,12 +186,12 @@ fn holder_of(node: &Node, token: &str) -> Option<NodeId> {
 fn open(
     api: &Api,
     token: Option<&str>,
-    peer: Transport,
+    arrival: &Arrival,
     handover: &Handover,
     headers: &HeaderMap,
 ) -> Result<Response, PollError> {
     admit_without_socket(&api.node)?;
-    let mut setup = authenticate(api, token, peer, handover, headers)?;
+    let mut setup = authenticate(api, token, arrival, handover, headers)?;
     setup.has_binary_frames = false;
     let session = setup.session.clone();
     let (socket, client) = PolledSocket::new();

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bellwether_access::AuthenticateError;
-use bellwether_delivery::{Handover, Reason, Refusal, Transport, Upgrade, max_payload_bytes, open_session};
+use bellwether_delivery::{Arrival, Handover, Reason, Refusal, Upgrade, max_payload_bytes, open_session};
 use bellwether_text::excerpt;
 
 use crate::api::Api;
@@ -51,11 +51,11 @@ pub(crate) fn max_frame_bytes(api: &Api) -> usize {
 pub(crate) fn authenticate(
     api: &Api,
     token: Option<&str>,
-    peer: Transport,
+    arrival: &Arrival,
     handover: &Handover,
     headers: &HeaderMap,
 ) -> Result<SocketSetup, Refusal> {
-    let session = open_session(&api.node, &peer.authenticate(&api.access, token)?)?;
+    let session = open_session(&api.node, &arrival.authenticate(&api.access, token)?)?;
     handover.identify(&session, headers, "");
     Ok(SocketSetup {
         node: api.node.clone(),
@@ -107,7 +107,7 @@ async fn open(
     params: Params,
     headers: HeaderMap,
     handover: Handover,
-    peer: Transport,
+    arrival: Arrival,
     upgrade: Result<Upgrade, &'static str>,
 ) -> Result<Response, HttpError> {
     params.check_version()?;
@@ -119,7 +119,7 @@ async fn open(
         Some(token) => Some(token),
         None => params.get("token").map(ToOwned::to_owned),
     };
-    let setup = authenticate(&api, token.as_deref(), peer, &handover, &headers)?;
+    let setup = authenticate(&api, token.as_deref(), &arrival, &handover, &headers)?;
     let max_read_bytes = setup.max_frame_bytes + OVERSIZE_MARGIN_BYTES;
     Ok(handover.upgrade(upgrade, SUB_PROTOCOL, max_read_bytes, |socket| serve(socket, setup)))
 }

@@ -22,6 +22,7 @@ export const CAUSES = {
   unverified: 'their signatures are invalid',
   unreachable: 'their source could not be asked for them',
   storage: 'the files of the node are damaged',
+  purged: 'they were purged from their stream',
 };
 
 export class Gaps {

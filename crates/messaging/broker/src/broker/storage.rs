@@ -94,6 +94,18 @@ impl Broker {
         }
     }
 
+    /// Returns this broker for replays that have a gap in place of some messages.
+    #[must_use]
+    pub fn withholding(self, withheld: Arc<dyn super::Withheld>) -> Self {
+        let withheld = Some(withheld);
+        Self { withheld, ..self }
+    }
+
+    /// Whether the replays made through this handle leave out a message.
+    pub fn withholds(&self, message: &bellwether_message::Envelope) -> bool {
+        self.withheld.as_ref().is_some_and(|withheld| withheld.has(message))
+    }
+
     /// Whether the replays made through this handle read history.
     pub fn reads_history(&self) -> bool {
         self.reads_history

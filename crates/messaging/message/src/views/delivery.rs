@@ -22,7 +22,7 @@ pub struct Gap<Node = NodeId, Text = String> {
     pub count: u64,
     /// The cause: `slow_subscriber` (this program read too slowly), `disconnected` (the same, and the node ends the
     /// stream, which then resumes before the gap by itself), `link_overrun`, `backlog_overrun`, `restarted`,
-    /// `unverified`, `unreachable` or `storage`.
+    /// `unverified`, `unreachable`, `storage` or `purged`.
     pub cause: Text,
     /// Whether `count` is exact.
     pub exact: bool,

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
+
+use bellwether::streams::Hiding;
 use std::task::{Context, Poll};
 
 use bellwether::streams::StreamName;
@@ -69,6 +71,11 @@ impl Client {
             }
             (None, None) => match prepared {
                 Ok(rollup) if rollup.is_rollup() => {
+                    let may_administer = self
+                        .session
+                        .iter()
+                        .any(|session| session.caller().has_administer_permission());
+                    let rollup = rollup.hiding_purged_key(Hiding::of_client(may_administer));
                     self.append_in_task(target, rollup, &reply, None);
                     Ok(())
                 }

@@ -183,10 +183,10 @@ impl Call {
         }
     }
 
-    /// The name of the client, unless it may administer.
+    /// The name of the client, unless it may administer, or is a local account.
     fn limited_owner(&self) -> Option<&str> {
         let caller = self.session.caller();
-        (!caller.has_administer_permission()).then(|| caller.name())
+        (!caller.has_define_permission()).then(|| caller.name())
     }
 }
 

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bellwether::event_types::Checked;
-use bellwether::streams::{Append, Appended, Expect, QueuedAppend, StreamName, Streams};
+use bellwether::streams::{Append, Appended, Expect, Hiding, QueuedAppend, StreamName, Streams};
 use bellwether::{Draft, Instance, Pattern, Topic};
+use bellwether_message::bucket::BUCKET_OPERATION;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::unconstrained;
@@ -59,6 +60,8 @@ pub(crate) struct Target {
 pub(crate) struct Prepared {
     append: Append,
     rollup: Option<Rollup>,
+    /// What the rollup takes out of replays.
+    hiding: Hiding,
     /// The verdicts of event types on the messages, which the append then need not repeat.
     verdicts: Vec<Checked>,
     /// Size of subjects, headers and payloads.
@@ -216,6 +219,7 @@ impl Target {
         Ok(Prepared {
             append,
             rollup: requested.rollup,
+            hiding: Hiding::Nothing,
             verdicts: Vec::from_iter(verdict.result().map(|_| verdict.clone())),
             bytes: size + message.subject.len(),
         })
@@ -238,11 +242,12 @@ impl Target {
                 .map(Some),
             Rollup::Stream => Some(None),
         });
+        let hiding = messages.hiding;
         let mut queued = self.queue(streams, messages)?;
         let appended = poll_fn(|context| queued.poll(context)).await?;
         if let Some(pattern) = replaced.filter(|_| appended.first > 1 && !appended.is_repeated) {
             // Boxed, because this large future would otherwise be a part of each batch.
-            let purging = Box::pin(streams.purge(&self.name, pattern, Some(appended.first - 1)));
+            let purging = Box::pin(streams.purge_hiding(&self.name, pattern, Some(appended.first - 1), hiding));
             purging.await.map_err(ApiError::not_purged)?;
         }
         Ok(appended)
@@ -339,6 +344,15 @@ impl Prepared {
             .iter()
             .any(|(draft, _)| draft.headers.view().idempotency_key().is_some());
         !has_key && !self.is_rollup() && expect_last.is_none() && expect_last_key.is_none() && expect_newest.is_none()
+    }
+
+    /// Has a rollup hide messages from replays if it purges a key. Other rollups replace messages, as a limit does.
+    pub(crate) fn hiding_purged_key(mut self, hiding: Hiding) -> Self {
+        let mut drafts = self.append.messages.iter();
+        if drafts.any(|(draft, _)| draft.headers.view().get(BUCKET_OPERATION) == Some("PURGE")) {
+            self.hiding = hiding;
+        }
+        self
     }
 
     pub(crate) fn is_rollup(&self) -> bool {

@@ -1,8 +1,10 @@
 //! Requests about streams with a home and their messages.
 
+use bellwether::Instance;
 use bellwether::audit::Change;
 use bellwether::streams::{
-    MoveError, ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings, overlap,
+    Hiding, MoveError, ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings,
+    overlap,
 };
 use bellwether::{NodeId, Pattern};
 use bellwether_delivery::{Selecting, may_define};
@@ -57,8 +59,12 @@ impl Call {
         }
         let is_update = self.request.kind == Kind::StreamUpdate;
         if settings.additions.republish.is_some() {
-            // The home publishes whatever the stream gets, with no client's rights.
-            let allowed = self.session.caller().may_administer();
+            // The home publishes whatever the stream gets, with no client's rights. An account has all but some on `logging`.
+            let caller = self.session.caller();
+            let allowed = match settings.instance {
+                Instance::Logging => caller.may_administer(),
+                _ => caller.may_define(),
+            };
             allowed.map_err(|err| ApiError::denied(format!("republish needs the right to administer: {err}")))?;
         }
         if config.flag("sealed") && !is_update {
@@ -228,7 +234,7 @@ impl Call {
                 None => before.map(|before| before - 1),
             };
             purged += streams
-                .purge(name, pattern, through)
+                .purge_hiding(name, pattern, through, self.hiding())
                 .await
                 .map_err(ApiError::not_purged)?;
         }
@@ -236,6 +242,10 @@ impl Call {
         let change = Change::new(STREAM, name.as_str(), "purge").details(details);
         self.audit(change.naming(instance, patterns.iter().flatten()));
         Ok(json!({"success": true, "purged": purged}))
+    }
+
+    fn hiding(&self) -> Hiding {
+        Hiding::of_client(self.session.caller().has_administer_permission())
     }
 
     /// Number of the last message before the newest `keep` ones; `None` if there is none.
@@ -268,7 +278,12 @@ impl Call {
             .get("seq")
             .and_then(Value::as_u64)
             .unwrap_or_default();
-        let removed = self.server.node.streams().remove_message(name, number).await;
+        let removed = self
+            .server
+            .node
+            .streams()
+            .remove_message_hiding(name, number, self.hiding())
+            .await;
         match removed.map_err(ApiError::not_purged)? {
             true => {
                 self.audit(Change::new(STREAM, name.as_str(), "purge").details(json!({"number": number, "purged": 1})));

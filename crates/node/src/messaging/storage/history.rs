@@ -12,6 +12,7 @@ use bellwether_store::history::HistoryFiles;
 
 use super::has_configured_storage;
 use crate::internals::Internals;
+use crate::messaging::Messaging;
 use crate::node::Node;
 
 /// The instances in memory that are written behind their publishers. They have a copy, too.
@@ -67,6 +68,18 @@ pub(crate) fn open(
     ))
 }
 
+impl Messaging {
+    /// Whether the replays of clients read the history of an instance, once another member keeps one.
+    pub(crate) fn may_read_history(&self, instance: Instance) -> bool {
+        let has_own = self.history.as_ref().is_some_and(|history| history.covers(instance));
+        has_own || self.broker.settings(instance).copies == 0 && can_have_history(instance)
+    }
+}
+
+fn can_have_history(instance: Instance) -> bool {
+    WRITTEN.contains(&instance) || STORED.contains(&instance)
+}
+
 impl Node {
     /// Whether the replays of clients read the history of an instance. A node that keeps none reads that of the others.
     pub(crate) fn reads_history(&self, instance: Instance) -> bool {
@@ -79,7 +92,6 @@ impl Internals<'_> {
     /// Whether the history of this node, or of another member, may have messages of an instance.
     pub fn may_be_in_history(self, instance: Instance) -> bool {
         let elsewhere = |mesh: &Mesh| !mesh.others().iter().all(|node| mesh.is_without(node, Feature::History));
-        let can_have = WRITTEN.contains(&instance) || STORED.contains(&instance);
-        self.node.has_history(instance) || can_have && self.node.mesh().is_some_and(elsewhere)
+        self.node.has_history(instance) || can_have_history(instance) && self.node.mesh().is_some_and(elsewhere)
     }
 }

@@ -21,6 +21,7 @@ fn equal_configurations_have_no_changes() {
 const CHANGES: &str = r#"
  -> listen = "127.0.0.1:1" => ; listen
  -> http_hosts = ["a.example"] => http_hosts;
+ -> trusted_accounts = ["deploy"] => trusted_accounts;
  -> http_origins = ["http://a.example"] => http_origins;
  -> drain_timeout_ms = 1 | log = "debug" => drain_timeout_ms log;
  -> [access] => access;

@@ -107,6 +107,7 @@ pub(in crate::commands) fn cause_text(cause: &str) -> String {
             "the node was out of reach, or is gone for good; some may not have been meant for this subscriber"
         }
         "storage" => "the files of that node are damaged",
+        "purged" => "they were purged from their stream",
         other => &printable(other),
     };
     text.to_owned()

@@ -14,6 +14,7 @@ use super::meshes::OtherMesh;
 use super::{history, mesh, network, state};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
+use crate::own_rights::OwnRights;
 use crate::{facts, snapshots};
 
 const CHECK: &str = Check::Node.name();
@@ -65,7 +66,16 @@ pub(super) async fn check(
         }
         findings.extend(of_check);
     }
+    if OwnRights::ask(&client).await.accounts_unknown {
+        findings.push(open_to_all_accounts());
+    }
     (findings, Some(judgement.problems))
+}
+
+/// No warning: it is so on every Mac.
+fn open_to_all_accounts() -> Finding {
+    let found = "this system does not tell the node who connects, so every account of its host may do everything";
+    Finding::ok(CHECK, found).advice("on a host that others use, add a table [access]")
 }
 
 /// The result if no node answers. It is unknown and not critical, since a configuration may be checked where no node

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::files::Files;
 use super::live_settings::LiveSettings;
+use super::policy::Surroundings;
 use super::revoked_file::RevokedFile;
 use super::{refusals, team};
 use crate::stderr;
@@ -40,10 +41,11 @@ impl Listeners {
     /// Binds the listeners. Also returns the settings that can be changed later.
     pub(super) fn bind(
         config: &Config,
+        surroundings: Surroundings,
         keys: Option<TokenKeys>,
         control: Control,
     ) -> anyhow::Result<(Self, LiveSettings)> {
-        let access = Access::new(config.policy(), keys);
+        let access = Access::new(surroundings.policy(config), keys);
         let files = Files::read(config)?;
         let (file, revoked) = files.revoked.unzip();
         access.set_revoked(revoked.flatten().unwrap_or_default());
@@ -82,6 +84,7 @@ impl Listeners {
         };
         let live_settings = LiveSettings {
             access,
+            surroundings,
             certified,
             tls,
             team_tls,

@@ -9,6 +9,7 @@ use rustls::ServerConfig;
 use tokio::sync::watch;
 
 use super::files::{Files, ListenerTls, revocation_list};
+use super::policy::Surroundings;
 use super::revoked_file::RevokedFile;
 
 /// Name under which a reload reports a new certificate or key, in the same files or in others.
@@ -19,6 +20,7 @@ const REVOKED: &str = "access.revoked_tokens";
 /// The ends at which the listeners receive their new settings.
 pub(super) struct LiveSettings {
     pub(super) access: Access,
+    pub(super) surroundings: Surroundings,
     /// The certificate in force.
     pub(super) certified: Option<CertifiedKey>,
     /// For HTTP and for NATS.
@@ -35,8 +37,8 @@ impl LiveSettings {
     /// of these files have changed.
     pub(super) fn apply(&mut self, older: &Config, newer: &Config, files: Files) -> Vec<&'static str> {
         let mut changed = Vec::new();
-        if older.access != newer.access || older.limits != newer.limits {
-            self.access.set_policy(newer.policy());
+        if self.surroundings.has_changed(older, newer) {
+            self.access.set_policy(self.surroundings.policy(newer));
         }
         if older.http_hosts != newer.http_hosts {
             self.hosts.send_replace(newer.http_hosts.as_slice().into());

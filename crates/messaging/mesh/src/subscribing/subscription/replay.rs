@@ -14,6 +14,7 @@ mod locate;
 mod memory;
 mod run;
 mod searching;
+mod withheld;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -19,6 +19,7 @@ use super::feed::Feed;
 use super::last_messages::{LastMessages, ReadAgain};
 use super::memory::ReplayMemory;
 use super::searching::Searching;
+use super::withheld::OpenGaps;
 use super::{Handover, Item, Locator, Paused, READ_AHEAD, Subscriber};
 use crate::feeds::history::PieceReader;
 use crate::subscribing::subscription::live_on_some::LeftOut;
@@ -46,6 +47,7 @@ pub(super) struct Run<'a> {
     opened: Vec<Feed>,
     /// See [`Handover::cut`].
     cut: Vec<(Arc<Source>, u64)>,
+    withheld: OpenGaps,
     replayed: u64,
     /// Bytes that were passed on since the subscriber had last taken everything. At `max_ahead`, the replay waits for that.
     ahead: usize,
@@ -66,6 +68,7 @@ impl<'a> Run<'a> {
             last: None,
             opened: Vec::new(),
             cut: Vec::new(),
+            withheld: OpenGaps::default(),
             replayed: 0,
             ahead: 0,
             max_ahead: SMALL_BYTES,
@@ -220,6 +223,7 @@ impl<'a> Run<'a> {
                 break;
             }
         }
+        self.close_gaps().await?;
         self.plan.on_copies_read();
         self.report().await
     }
@@ -383,6 +387,7 @@ impl<'a> Run<'a> {
         // Their live messages may begin in an earlier epoch, like those of a node that was awaited.
         before_live.retain(|source, _| only.is_some() || !paused.live.joined_catch_ups().contains(source));
         self.round(|source| before_live.get(source).copied()).await?;
+        self.close_gaps().await?;
         let Paused { live, mut left_out } = paused;
         let end = self.plan.announce().map(|incomplete| self.end(incomplete));
         left_out.retain(|left_out| self.plan.is_awaited(&left_out.node));
@@ -525,7 +530,31 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Every delivery of a replay passes here.
     async fn send_now(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
+        match &delivery {
+            Delivery::Message(message) if self.locator.broker.withholds(message) => {
+                self.withheld.add(message);
+                return Ok(());
+            }
+            Delivery::Message(message) => {
+                if let Some(gap) = self.withheld.take_of(message.source()) {
+                    self.pass_delivery(Delivery::Gap(gap)).await?;
+                }
+            }
+            _ => self.close_gaps().await?,
+        }
+        self.pass_delivery(delivery).await
+    }
+
+    async fn close_gaps(&mut self) -> Result<(), Unsubscribed> {
+        while let Some(gap) = self.withheld.take_any() {
+            self.pass_delivery(Delivery::Gap(gap)).await?;
+        }
+        Ok(())
+    }
+
+    async fn pass_delivery(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
         self.replayed += u64::from(matches!(delivery, Delivery::Message(_)));
         self.ahead += delivery.cost();
         self.pass(Item::Delivery(delivery)).await
