@@ -60,6 +60,8 @@ pub mod token_bucket;
 pub mod user_share;
 
 pub mod views;
+#[doc(hidden)]
+pub mod webhook_group;
 
 pub use self::batch::{Batch, BatchBuilder, HeldMessages};
 pub use self::confirm::{Confirm, ConfirmTextError};

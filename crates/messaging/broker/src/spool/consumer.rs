@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bellwether_message::webhook_group::webhook_of;
 use bellwether_message::{Digest, Instance, Pattern};
 
 use super::Progressing;
@@ -67,14 +68,12 @@ impl Consumer {
     /// What an operator can do when its spool fills up.
     pub fn remedy(&self) -> String {
         let name = &self.name;
-        // The group of a webhook is named after the webhook and an instance.
-        let webhook = name.strip_prefix("webhook-").and_then(|rest| rest.rsplit_once('-'));
-        match (self.kind, webhook) {
+        match (self.kind, webhook_of(name)) {
             (ConsumerKind::Stream, _) => {
                 "start the stream's home or make room in it (`bellwether doctor` says which), or delete the stream"
                     .to_owned()
             }
-            (ConsumerKind::WorkGroup, Some((webhook, _))) => {
+            (ConsumerKind::WorkGroup, Some(webhook)) => {
                 format!("repair the receiver (`bellwether endpoints show {webhook}`), or remove that webhook")
             }
             (ConsumerKind::WorkGroup, None) => "start its workers, or delete the group if nobody needs it".to_owned(),

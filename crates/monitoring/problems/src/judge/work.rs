@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bellwether_message::views::GroupFigures;
 use bellwether_message::views::report::ListedEndpoint;
+use bellwether_message::webhook_group::webhook_of;
 use bellwether_message::{Severity, Timestamp};
 
 use crate::limits::{RETENTION_ERROR, RETENTION_WARNING};
@@ -57,9 +58,7 @@ fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
             };
             found.push(Problem::new(Kind::JobsAtRisk, name, words).severity(severity));
         }
-        // The group of a webhook is named after the webhook and an instance.
-        let webhook = name.strip_prefix("webhook-").and_then(|rest| rest.rsplit_once('-'));
-        let is_held = webhook.is_some_and(|(webhook, _)| held.iter().any(|problem| problem.subject == webhook));
+        let is_held = webhook_of(name).is_some_and(|webhook| held.iter().any(|problem| problem.subject == webhook));
         if sum.workers == 0 && sum.pending > 0 && !is_held {
             let words = format!(
                 "{} for the work group {name}, which has no worker",

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use bellwether_message::webhook_group::{group_of, webhook_of};
 use bellwether_message::{GroupName, Instance, string_conversions};
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
@@ -11,9 +12,6 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum length of an endpoint's name in bytes. With the instance, it must fit into the name of a work group.
 pub const MAX_NAME_BYTES: usize = 40;
-
-/// Prefix of the names of the work groups of webhooks.
-const GROUPS: &str = "webhook-";
 
 /// Name of an endpoint: 1 to [`MAX_NAME_BYTES`] letters, digits, `_` and `-`. Cloning shares the text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -29,15 +27,13 @@ impl EndpointName {
     /// The work group whose jobs are the messages of an instance for this endpoint: `webhook-NAME-INSTANCE`.
     pub fn group(&self, instance: Instance) -> Option<GroupName> {
         // Always valid: the parts are, and together they are short enough.
-        GroupName::new(&format!("{GROUPS}{self}-{instance}")).ok()
+        GroupName::new(&group_of(self.as_str(), instance)).ok()
     }
 }
 
 /// Name of the endpoint to which a work group [belongs](EndpointName::group); `None` for other groups.
 pub fn endpoint_of(group: &str) -> Option<&str> {
-    // No instance has a `-` in its name.
-    let (name, instance) = group.strip_prefix(GROUPS)?.rsplit_once('-')?;
-    Instance::from_str(instance).ok().map(|_| name)
+    webhook_of(group)
 }
 
 impl FromStr for EndpointName {
