@@ -8,6 +8,7 @@
 
 use std::path::{Path, PathBuf};
 
+use bellwether_tests::account::as_account;
 use bellwether_tests::deadline::soon;
 use bellwether_tests::program::{Finished, shell, spawn};
 use bellwether_tests::{Lab, Process};
@@ -31,6 +32,18 @@ const PROGRAMS: [&str; 9] = [
     "rm",
     "umask",
 ];
+/// The commands after `sudo bellwether` that need only more rights at the node. Others need the files of a packaged host.
+const RUN_WITH_SUDO: [&str; 7] = [
+    "catalogue",
+    "say",
+    "services",
+    "silence",
+    "streams",
+    "token block",
+    "token unblock",
+];
+/// The reader's account, which no host lists.
+const UID: u32 = 424_242;
 /// Arguments of commands that run until they are ended.
 const ENDLESS: [&str; 6] = ["sub", "tail", "reply", "--follow", "--watch", "-N"];
 /// The output of these commands once they run.
@@ -50,6 +63,10 @@ bellwether kv create settings
 pub(super) struct Reader<'a> {
     /// The node on the reader's host.
     node: &'a Process,
+    /// Leads to the node by connections of an ordinary account. The node's own address if the test cannot make those.
+    url_of_account: String,
+    /// The address for the present command.
+    url: String,
     folder: PathBuf,
     /// The commands of the program.
     commands: Vec<String>,
@@ -65,8 +82,11 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) async fn new(lab: &Lab, node: &'a Process) -> Self {
+        let of_account = as_account(UID, node.http()).await.unwrap_or(node.http());
         let mut reader = Self {
             node,
+            url_of_account: format!("http://{of_account}"),
+            url: node.url(),
             folder: lab.folder().join(format!("reader-{}", node.name())),
             commands: Vec::new(),
             exported: Vec::new(),
@@ -128,7 +148,21 @@ impl<'a> Reader<'a> {
         let mut printed = Vec::new();
         for example in block.examples() {
             let at = format!("{name}:{}: {}", example.line, example.command);
-            let command = self.localise(&example.command);
+            let mut command = example.command.clone();
+            for privileged in RUN_WITH_SUDO {
+                command = command.replace(
+                    &format!("sudo bellwether {privileged}"),
+                    &format!("bellwether {privileged}"),
+                );
+            }
+            // The reader of the README has started the nodes.
+            let is_ordinary = command == example.command && name != "README.md";
+            self.url = if is_ordinary {
+                self.url_of_account.clone()
+            } else {
+                self.node.url()
+            };
+            let command = self.localise(&command);
             if !self.can_run(&command) {
                 self.parse(&at, &example.command).await;
                 self.parse(&at, &example.comment).await;
@@ -145,6 +179,7 @@ impl<'a> Reader<'a> {
             }
             printed.push(output);
         }
+        self.url = self.node.url();
         self.exported.clear();
         self.running.clear();
         printed
@@ -281,7 +316,7 @@ impl<'a> Reader<'a> {
 
     /// Replaces addresses, files and placeholders of the pages by those of this test.
     fn localise(&self, text: &str) -> String {
-        let (node, folder) = (self.node.url(), self.folder.display());
+        let (node, folder) = (self.url.clone(), self.folder.display());
         let replacements: [(&str, &str); 14] = [
             ("http://127.0.0.1:7480", &node),
             (" /var/", &format!(" {folder}/var/")),
@@ -333,7 +368,7 @@ impl<'a> Reader<'a> {
         shell.current_dir(&self.folder);
         shell.env("HOME", &self.folder).env("CURL_HOME", &self.folder);
         shell.env_remove("XDG_CONFIG_HOME").env_remove("XDG_STATE_HOME");
-        shell.env("BELLWETHER_NODE", self.node.url()).env("PAGES", root());
+        shell.env("BELLWETHER_NODE", &self.url).env("PAGES", root());
         shell.envs(self.exported.iter().map(|(name, value)| (name, value)));
         shell
     }

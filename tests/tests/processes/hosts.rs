@@ -58,7 +58,7 @@ async fn run_with_ssh(nodes: &[Process], line: &str) -> Finished {
         r#"ssh() {{ case $1 in {} esac; HOST=$1; shift; BELLWETHER_NODE=$url "$@"; }}"#,
         hosts.collect::<String>()
     );
-    Finished::of(&mut shell(&format!("{ssh}; {line}"))).await
+    Finished::of(&mut shell(&format!(r#"sudo() {{ "$@"; }}; {ssh}; {line}"#))).await
 }
 
 #[tokio::test]

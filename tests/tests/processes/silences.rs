@@ -81,7 +81,8 @@ async fn the_deploy_on_the_page_calls_nobody_and_a_later_failure_does() {
         b.url()
     );
     set_permissions(lab.write("deploy-shop", &deploy), Permissions::from_mode(0o700)).unwrap();
-    let running = spawn(shell(script).current_dir(lab.folder()).env("BELLWETHER_NODE", a.url()));
+    let script = format!("sudo() {{ \"$@\"; }}\n{script}");
+    let running = spawn(shell(&script).current_dir(lab.folder()).env("BELLWETHER_NODE", a.url()));
     prints(&b, "alerts", "(silenced on a, b by ").await;
     tokio::join!(
         prints(&b, "doctor", "(silenced)"),

@@ -6,7 +6,7 @@ use super::*;
 use crate::{Access, AuthenticateError, Caller, Claims, Policy, Revoked, Role, TokenId, TokenKeys};
 
 const HOUR: Duration = Duration::from_secs(3_600);
-const TOKEN: TokenId = TokenId::new([1; 8]);
+const TOKEN: [u8; 8] = [1; 8];
 
 fn at(hours: u32) -> Timestamp {
     Timestamp::from_millis(0).after(HOUR * hours)
@@ -28,7 +28,7 @@ fn policy(trusted: &[&str]) -> Policy {
 
 fn token(grant: Grant) -> String {
     keys()
-        .sign(Claims::new(TOKEN, "ann", grant, at(0), HOUR).unwrap())
+        .sign(Claims::new(TokenId::new(TOKEN), "ann", grant, at(0), HOUR).unwrap())
         .unwrap()
 }
 
@@ -96,7 +96,7 @@ fn a_valid_token_adds_its_rights_and_any_other_is_ignored() {
     assert_eq!(caller.check(at(0)), Err(AuthenticateError::Blocked));
     assert_eq!(rights(&with(&operator, 0)), ORDINARY);
     access.block_where(|_| false);
-    access.set_revoked(Revoked::from_iter([TOKEN]));
+    access.set_revoked(Revoked::from_iter([TokenId::new(TOKEN)]));
     assert_eq!(caller.check(at(0)), Err(AuthenticateError::Revoked));
     assert_eq!(rights(&with(&operator, 0)), ORDINARY);
     let of_administrator = access.authenticate_local(web("sudo"), Some(&operator), at(0)).unwrap();

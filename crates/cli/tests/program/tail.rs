@@ -61,6 +61,17 @@ fn a_period_is_printed_in_the_order_of_time_and_ends() {
     }
 }
 
+/// Refuses the question which instances the command may read.
+fn withhold_rights(listener: &std::net::TcpListener) {
+    let mut connection = accept(listener);
+    assert!(read_request(&mut connection).unwrap().first_line.contains("/v1/me"));
+    respond(
+        &mut connection,
+        "400 Bad Request",
+        r#"{"reason":"bad_query","error":"no"}"#,
+    );
+}
+
 #[test]
 fn gaps_pass_every_filter_and_a_lost_connection_is_restored() {
     let message = |seq: u64| {
@@ -69,6 +80,7 @@ fn gaps_pass_every_filter_and_a_lost_connection_is_restored() {
         )
     };
     let (url, script) = FakeNode::run(move |listener| {
+        withhold_rights(listener);
         let mut queries = Vec::new();
         for seq in [1, 4] {
             let (request, mut connection) = begin_stream(listener);
@@ -100,6 +112,7 @@ fn gaps_pass_every_filter_and_a_lost_connection_is_restored() {
 #[test]
 fn a_caller_who_may_not_receive_all_instances_gets_a_hint() {
     let (url, script) = FakeNode::run(|listener| {
+        withhold_rights(listener);
         let mut connection = accept(listener);
         read_request(&mut connection).unwrap();
         respond(

@@ -188,7 +188,7 @@ impl Purges {
     pub(crate) fn of<'a>(&'a self, message: &'a Envelope) -> impl Iterator<Item = &'a Arc<Purged>> {
         let topic = message.topic();
         let ends = topic.match_indices(':').map(|(at, _)| at).chain([0, topic.len()]);
-        let candidates = ends.filter_map(move |end| self.by_beginning.get(&topic[..end]));
+        let candidates = ends.filter_map(move |end| self.by_beginning.get(topic.get(..end)?));
         candidates.flatten().filter(move |purged| purged.has(message))
     }
 
