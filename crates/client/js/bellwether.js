@@ -370,6 +370,8 @@ export class Bellwether extends Emitter {
       json += `,"reply_to":${JSON.stringify(this.#inbox.pattern.replace(/\*$/, ref))}`;
     }
     if (call.firstSentAt !== undefined) json += `,"first_attempt":"${Math.max(Date.now() - call.firstSentAt, 1)}ms"`;
+    // Otherwise the node would ask all other nodes for the key, and wait for one that hangs.
+    else if (line.hello?.takes_first) json += ',"first":true';
     // The node would close the line, again after each reconnect.
     if (new TextEncoder().encode(json).length >= line.hello?.max_frame_bytes) {
       return call.settle(new BellwetherError('too_large', `not published: the node takes up to ${line.hello?.max_frame_bytes} bytes`));

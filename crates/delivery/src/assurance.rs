@@ -26,6 +26,8 @@ pub struct Assurance {
     pub request_key: Option<String>,
     /// How long ago the message was sent first, if the publisher does not know whether it was published then.
     pub first_attempt: Option<Duration>,
+    /// Whether the publisher says that it has not sent a message with this key before.
+    pub is_first: bool,
     /// How long workers may take the message after it was published.
     pub ttl: Option<Duration>,
     /// When to publish it, if not now.
@@ -41,6 +43,7 @@ impl Default for Assurance {
             key: None,
             request_key: None,
             first_attempt: None,
+            is_first: false,
             ttl: None,
             due: None,
         }
@@ -62,9 +65,9 @@ impl Assurance {
                 && series.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
                 && number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'/')
         };
-        self.first_attempt.is_none()
-            && draft.headers.view().idempotency_key().is_none()
-            && self.request_key.as_deref().is_some_and(is_numbered)
+        let is_of_client_package =
+            || draft.headers.view().idempotency_key().is_none() && self.request_key.as_deref().is_some_and(is_numbered);
+        self.first_attempt.is_none() && (self.is_first || is_of_client_package())
     }
 
     pub(crate) fn attempt(&self) -> Attempt<'_> {

@@ -58,6 +58,8 @@ pub struct ClientSocket<C> {
     deadline: Option<Pin<Box<Sleep>>>,
     /// Whether the client has closed its side, or what it sends can no longer be read.
     has_read_all: bool,
+    /// What [reading ahead](Self::poll_text_ahead) has met, and must not take effect before the frames in front of it.
+    held: Option<Box<Result<Message, ReadError>>>,
     last_received: Instant,
 }
 
@@ -73,6 +75,7 @@ impl<C: Carrier> ClientSocket<C> {
             silence_timer: None,
             deadline: None,
             has_read_all: false,
+            held: None,
             last_received: Instant::now(),
         }
     }
@@ -119,6 +122,33 @@ impl<C: Carrier> ClientSocket<C> {
 
     /// The next text or binary frame of the client. After an error, the protocol has to [close](Self::close) the socket.
     pub fn poll_received(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>> {
+        let received = match self.held.take() {
+            Some(held) => *held,
+            None => ready!(self.poll_carrier(context)),
+        };
+        match received {
+            // The protocol calls `poll_written` next, which ends the socket.
+            Ok(close @ Message::Close(_)) => self.begin_closing(Some(close)),
+            Err(ReadError::Gone) => self.begin_closing(None),
+            received => return Poll::Ready(received),
+        }
+        Poll::Pending
+    }
+
+    /// The next frame if it is text, for a protocol that has yet to carry out earlier frames. Anything else, such as the end of the
+    /// socket, waits for [`poll_received`](Self::poll_received).
+    pub fn poll_text_ahead(&mut self, context: &mut Context<'_>) -> Poll<String> {
+        if self.held.is_none() {
+            match ready!(self.poll_carrier(context)) {
+                Ok(Message::Text(text)) => return Poll::Ready(text),
+                other => self.held = Some(Box::new(other)),
+            }
+        }
+        Poll::Pending
+    }
+
+    /// The next frame that is neither a ping nor a pong.
+    fn poll_carrier(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, ReadError>> {
         // A client may send any number of pings, so they count, too.
         while !self.turn.is_over() && !self.has_read_all {
             let received = ready!(self.carrier.poll_receive(context));
@@ -128,9 +158,6 @@ impl<C: Carrier> ClientSocket<C> {
             match received {
                 Ok(Message::Ping(data)) => self.push(Message::Pong(data)),
                 Ok(Message::Pong(_)) => {}
-                // The protocol calls `poll_written` next, which ends the socket.
-                Ok(close @ Message::Close(_)) => self.begin_closing(Some(close)),
-                Err(ReadError::Gone) => self.begin_closing(None),
                 received => return Poll::Ready(received),
             }
         }

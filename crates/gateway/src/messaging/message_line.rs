@@ -43,6 +43,8 @@ with_publish_options! {
         schema_version: Option<NonZeroU16>,
         headers: Option<Headers>,
         reply_to: Option<String>,
+        #[serde(default)]
+        first: bool,
     }
 }
 
@@ -61,7 +63,8 @@ impl<'a> MessageLine<'a> {
     /// Converts the line into a message. `defaults` apply where the line has no such option.
     pub(crate) fn into_publication(mut self, defaults: &PublishOptions) -> Result<Publication, Refusal> {
         let instance = parse_instance(&self.instance)?;
-        let assurance = self.take_options().or(defaults).assurance()?;
+        let mut assurance = self.take_options().or(defaults).assurance()?;
+        assurance.is_first = self.first;
         let fields = MessageFields {
             event: self.event,
             payload: self.payload,

@@ -141,7 +141,7 @@ list_routes! {
     /// 202 Published|PublishedLater - published, but not confirmed as requested; or published later
     /// MessageLine = exactly {op?: 'publish', instance: Instance, topic: text (orders:new), ref? event? text?
     ///   payload_base64? content_type? originating_node? correlation_id? causation_id?: text, payload?: any,
-    ///   schema_version?: 1..65535, headers?: Headers, reply_to?: text (events/answers:7), wait? confirm?
+    ///   schema_version?: 1..65535, headers?: Headers, reply_to?: text (events/answers:7), first?: boolean, wait? confirm?
     ///   confirm_within? first_attempt? ttl? delay?: text, idempotency_key?: text<256> (order-7), deliver_at?: time}
     /// Headers = {*: text|text[]}
     POST "/v1/publish" publish_body = publish_body, is for_programs for_users, needs Publish, with TRACE ASSURANCE,

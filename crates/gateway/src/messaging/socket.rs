@@ -10,6 +10,7 @@
 
 mod client_frame;
 mod protocol;
+mod read_ahead;
 mod server_frame;
 mod task;
 

@@ -27,7 +27,7 @@ async fn one_socket_publishes_and_receives() {
     assert_eq!(
         socket.hello,
         json!({"op": "hello", "node": "a", "epoch": server.node.epoch(), "max_frame_bytes": socket.hello["max_frame_bytes"],
-               "max_subscriptions": 1024})
+               "max_subscriptions": 1024, "takes_first": true})
     );
     socket
         .subscribe(&json!({"op": "subscribe", "id": "s", "patterns": ["events/orders:*", "alerts/*"]}))
@@ -102,6 +102,28 @@ async fn deliveries_are_limited_by_credit() {
     assert_eq!(socket.ask(&json!({"op": "ping"})).await, json!({"op": "pong"}));
     socket.send_frame(&json!({"op": "credit", "id": "slow", "n": 1})).await;
     expect_payloads(&mut socket, "slow", 4..5).await;
+}
+
+#[tokio::test]
+async fn publishes_that_wait_do_not_hold_up_the_credit_of_their_socket() {
+    const COUNT: usize = 3_000;
+    let server = TestServer::configured(|config| config.instances[Instance::Events.index()].queue_messages = 256).await;
+    let mut socket = Socket::connect(server.addr).await;
+    let frame = json!({"op": "subscribe", "id": "s", "patterns": ["events/t"], "credit": 10});
+    socket.subscribe(&frame).await;
+    for number in 0..COUNT {
+        let frame = json!({"op": "publish", "instance": "events", "topic": "t", "payload": number, "wait": true});
+        socket.send_frame(&frame).await;
+    }
+    let mut delivered = 0;
+    while delivered < COUNT {
+        let frame = socket.next().await;
+        if frame["op"] != "published" {
+            assert_eq!(frame["message"]["payload"], delivered, "{frame}");
+            delivered += 1;
+            socket.send_frame(&json!({"op": "credit", "id": "s", "n": 1})).await;
+        }
+    }
 }
 
 #[tokio::test]

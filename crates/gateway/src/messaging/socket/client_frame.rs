@@ -166,6 +166,11 @@ impl<'a> ClientFrame<'a> {
         })
     }
 
+    /// The id of the subscription, if the frame is a `credit`.
+    pub(crate) fn credited(text: &str) -> Option<String> {
+        parse_head(text.as_bytes()).ok().filter(|head| head.op == "credit")?.id
+    }
+
     fn parse_fields(op: &str, frame: &'a [u8]) -> Result<Self, Refusal> {
         match op {
             "publish" => Ok(Self::Publish(Box::new(

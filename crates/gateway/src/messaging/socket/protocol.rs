@@ -69,6 +69,16 @@ impl ProtocolState {
         self.credits.get(id).is_some_and(|credit| *credit != Some(0))
     }
 
+    /// Whether a subscription waits for credit.
+    pub(crate) fn lacks_credit(&self) -> bool {
+        self.credits.values().any(|credit| *credit == Some(0))
+    }
+
+    /// Whether a frame gives credit to a present subscription. Its effect does not depend on the frames before it.
+    pub(crate) fn is_credit(&self, text: &str) -> bool {
+        ClientFrame::credited(text).is_some_and(|id| self.credits.contains_key(&id))
+    }
+
     pub(crate) fn use_credit(&mut self, id: &str) {
         if let Some(Some(credit)) = self.credits.get_mut(id) {
             *credit = credit.saturating_sub(1);

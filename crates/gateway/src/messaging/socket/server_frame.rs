@@ -25,6 +25,8 @@ pub(crate) enum ServerFrame<'a> {
         epoch: Epoch,
         max_frame_bytes: usize,
         max_subscriptions: usize,
+        /// A publish may have the field `first`. A node that does not say so refuses it.
+        takes_first: bool,
     },
     Subscribed {
         id: &'a str,

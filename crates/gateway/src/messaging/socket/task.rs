@@ -20,6 +20,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::client_frame::RequestId;
 use super::protocol::{MAX_SUBSCRIPTIONS, ProtocolState};
+use super::read_ahead::ReadAhead;
 use super::server_frame::{ServerFrame, job_text, message_text, notice_text, presence_text};
 use crate::api::Api;
 use crate::durable::job_answer::Answering;
@@ -44,6 +45,8 @@ pub(super) struct SocketTask {
     pending: PendingPublishes<Option<String>>,
     /// The answers to jobs that are under way.
     answers: ReadySet<(RequestId, Answering)>,
+    /// In a box while there are such frames, since few sockets ever have any.
+    read_ahead: Option<Box<ReadAhead>>,
     /// Maximum size of unread output. At the limit, no further frame is read.
     max_unread: usize,
     is_clients_turn: bool,
@@ -57,6 +60,7 @@ impl SocketTask {
             epoch: api.node.epoch(),
             max_frame_bytes: api.max_line_bytes(),
             max_subscriptions: MAX_SUBSCRIPTIONS,
+            takes_first: true,
         };
         let hello = hello.text();
         let max_unread = session.limits().queued_bytes;
@@ -69,6 +73,7 @@ impl SocketTask {
             sources: ReadySet::default(),
             pending: PendingPublishes::default(),
             answers: ReadySet::default(),
+            read_ahead: None,
             max_unread,
             is_clients_turn: false,
             is_pinged: false,
@@ -126,6 +131,7 @@ impl SocketTask {
             }
         }
         self.poll_sources(context);
+        self.poll_credit(context);
         // The rest of the subscriptions' buffers is delivered before the socket closes.
         if self.socket.has_capacity() && self.stop.as_mut().poll(context).is_ready() {
             self.socket.close(close_code::AWAY, "the node is shutting down");
@@ -151,19 +157,57 @@ impl SocketTask {
     fn poll_received(&mut self, context: &mut Context<'_>) {
         while self.socket.may_answer(self.max_unread)
             && self.may_read()
-            && let Poll::Ready(received) = self.socket.poll_received(context)
+            && let Some(text) = self.take_read_ahead().or_else(|| self.poll_frame(context))
         {
-            match received {
-                Ok(Message::Text(text)) => self.on_frame(context, &text),
-                Ok(_) => {
-                    let words = "binary frames are not supported; send binary payloads as payload_base64";
-                    self.socket.close(close_code::UNSUPPORTED, words);
-                }
-                Err(err @ ReadError::TooLarge(_)) => self.socket.close(close_code::SIZE, &err.to_string()),
-                Err(err @ ReadError::NotUtf8) => self.socket.close(close_code::INVALID, &err.to_string()),
-                Err(err) => self.socket.close(close_code::PROTOCOL, &err.to_string()),
+            self.on_frame(context, &text);
+        }
+    }
+
+    fn take_read_ahead(&mut self) -> Option<String> {
+        let frame = self.read_ahead.as_mut()?.pop();
+        match &frame {
+            Some(text) => self.socket.turn.count(text.len()),
+            None => self.read_ahead = None,
+        }
+        frame
+    }
+
+    /// While frames are held up and a subscription lacks credit, reads on until some has come.
+    fn poll_credit(&mut self, context: &mut Context<'_>) {
+        while !self.may_read() && self.protocol.lacks_credit() {
+            let pool = &self.api.node.internals().client_memory().input;
+            let read_ahead = (self.read_ahead).get_or_insert_with(|| Box::new(ReadAhead::new(pool, self.max_unread)));
+            if !read_ahead.has_room() || !self.socket.may_answer(self.max_unread) {
+                return;
+            }
+            let Poll::Ready(text) = self.socket.poll_text_ahead(context) else {
+                return;
+            };
+            if self.protocol.is_credit(&text) {
+                self.on_frame(context, &text);
+                self.poll_sources(context);
+            } else if let Some(read_ahead) = &mut self.read_ahead {
+                read_ahead.push(text);
             }
         }
+    }
+
+    /// The next frame of the client, if one has arrived. Anything but text closes the socket.
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Option<String> {
+        let Poll::Ready(received) = self.socket.poll_received(context) else {
+            return None;
+        };
+        match received {
+            Ok(Message::Text(text)) => return Some(text),
+            Ok(_) => {
+                let words = "binary frames are not supported; send binary payloads as payload_base64";
+                self.socket.close(close_code::UNSUPPORTED, words);
+            }
+            Err(err @ ReadError::TooLarge(_)) => self.socket.close(close_code::SIZE, &err.to_string()),
+            Err(err @ ReadError::NotUtf8) => self.socket.close(close_code::INVALID, &err.to_string()),
+            Err(err) => self.socket.close(close_code::PROTOCOL, &err.to_string()),
+        }
+        None
     }
 
     /// Whether the pending requests of the client leave capacity for more.

@@ -100,14 +100,14 @@ impl Broker {
                 Some(_) => Err(PublishError::UnknownOutcome.into()),
             };
         };
-        let digest = exchange.keys.digest(draft.topic.as_str(), key);
+        let on_topic = exchange.keys.key(draft.topic.as_str(), key);
         // Locked until the message is published: another attempt at the same time has to find it.
         let mut known = exchange.keys.part_of(key);
-        if let Some(message) = known.find_attempt(digest, attempt.first_sent, now)? {
+        if let Some(message) = known.find_attempt(on_topic, attempt.first_sent, now)? {
             return Err(Box::new(NotPublished::Before(exchange.id_of(message))));
         }
         let seq = exchange.publish(publisher, draft, condition, now, time)?;
-        known.add(digest, (exchange.source.epoch, seq), now);
+        known.add(on_topic, (exchange.source.epoch, seq), now);
         Ok(seq)
     }
 
@@ -130,7 +130,7 @@ impl Broker {
         };
         let exchange = self.exchange(instance);
         let mut known = exchange.keys.part_of(key);
-        let message = known.find_attempt(exchange.keys.digest(topic, key), attempt.first_sent, self.now())?;
+        let message = known.find_attempt(exchange.keys.key(topic, key), attempt.first_sent, self.now())?;
         Ok(message.map(|message| exchange.id_of(message)))
     }
 
@@ -151,9 +151,9 @@ impl Exchange {
         if envelope.has_headers()
             && let Some(key) = envelope.head().headers().idempotency_key()
         {
-            let digest = self.keys.digest(envelope.topic(), key);
+            let on_topic = self.keys.key(envelope.topic(), key);
             let message = (envelope.source().epoch, envelope.seq());
-            self.keys.part_of(key).add(digest, message, Duration::ZERO);
+            self.keys.part_of(key).add(on_topic, message, Duration::ZERO);
         }
     }
 }
