@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::inbox::Inbox;
-use crate::message::{AS_BYTES, AS_TEXT, Parse, as_json};
-use crate::{Adapter, Error, MemberList, Message, Subscription};
+use crate::message::{AS_BYTES, AS_TEXT, FAILED_EVENT, Parse, REPORT_FAILURE, as_json};
+use crate::{Adapter, Error, MemberList, Message, Subscription, WatchedMember};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -53,68 +53,206 @@ impl Bus {
         }
     }
 
-    /// Publishes a value as JSON. If the future is dropped, the message may or may not be published.
+    /// Publishes a value as JSON. It waits for a node that is restarting. If the future is dropped, the message may or may not be
+    /// published.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let id = bus.publish("orders:new", &[7, 995]).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn publish(&self, topic: &str, value: &(impl Serialize + ?Sized)) -> Result<MessageId, Error> {
         self.send(self.instance, draft(topic)?.json_of(value)?).await
     }
 
     /// Publishes plain text.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// bus.publish_text("shop:status", "open").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn publish_text(&self, topic: &str, text: impl Into<String>) -> Result<MessageId, Error> {
         self.send(self.instance, draft(topic)?.text(text)).await
     }
 
     /// Publishes bytes.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// bus.publish_bytes("labels:new", std::fs::read("label.png")?).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn publish_bytes(&self, topic: &str, bytes: impl Into<Vec<u8>>) -> Result<MessageId, Error> {
         let draft = draft(topic)?.payload(ContentType::Bytes, bytes);
         self.send(self.instance, draft).await
     }
 
+    /// Publishes a message with an event tag, headers or further fields. With the header `idempotency-key`, it is published only once
+    /// within two minutes, however often it is repeated at any node, and each call returns the same id.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*; use bellwether_message::{Draft, Instance, Topic};
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut order = Draft::new(Topic::new("orders:new")?, "order_placed").json_of(&7)?;
+    /// order.headers.push("idempotency-key", "order-7")?;
+    /// bus.publish_draft(order).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn publish_draft(&self, draft: Draft) -> Result<MessageId, Error> {
+        self.send(self.instance, draft).await
+    }
+
     /// Subscribes to a pattern such as `orders:*`, and parses each payload as JSON. Once it returns, each later message is
     /// delivered, or its loss is reported.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut orders = bus.subscribe::<u32>("orders:*").await?;
+    /// while let Some(item) = orders.next().await {
+    ///     match item {
+    ///         Ok(order) => println!("{} from {}", order.payload, order.reporting_node),
+    ///         Err(err) => eprintln!("{err}"),
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn subscribe<T: DeserializeOwned + 'static>(&self, pattern: &str) -> Messages<T> {
         self.subscribe_as(pattern, as_json()).await
     }
 
     /// [Subscribes](Self::subscribe) to payloads in UTF-8.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut statuses = bus.subscribe_text("+:status").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn subscribe_text(&self, pattern: &str) -> Messages<String> {
         self.subscribe_as(pattern, AS_TEXT).await
     }
 
     /// [Subscribes](Self::subscribe) to payloads of any kind.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut labels = bus.subscribe_bytes("labels:*").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn subscribe_bytes(&self, pattern: &str) -> Messages<Vec<u8>> {
         self.subscribe_as(pattern, AS_BYTES).await
     }
 
     /// Publishes a value as a request, and parses the first [reply](Message::reply) as JSON. It fails at once if no program
     /// subscribes to the topic, and otherwise at the [time limit](Self::with_timeout).
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let cents: u32 = bus.request("prices:eur", "sku-7").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn request<T: DeserializeOwned>(
         &self,
         topic: &str,
         value: &(impl Serialize + ?Sized),
     ) -> Result<T, Error> {
-        self.ask(draft(topic)?.json_of(value)?, as_json()).await
+        Ok(self.ask(draft(topic)?.json_of(value)?, as_json()).await?.payload)
     }
 
     /// Sends a [request](Self::request) of plain text, and returns the reply as text.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// assert_eq!(bus.request_text("ping", "").await?, "pong");
+    /// # Ok(()) }
+    /// ```
     pub async fn request_text(&self, topic: &str, text: impl Into<String>) -> Result<String, Error> {
-        self.ask(draft(topic)?.text(text), AS_TEXT).await
+        Ok(self.ask(draft(topic)?.text(text), AS_TEXT).await?.payload)
     }
 
     /// Sends a [request](Self::request) of bytes, and returns the bytes of the reply.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let thumbnail = bus.request_bytes("images:shrink", std::fs::read("photo.jpg")?).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn request_bytes(&self, topic: &str, bytes: impl Into<Vec<u8>>) -> Result<Vec<u8>, Error> {
         let draft = draft(topic)?.payload(ContentType::Bytes, bytes);
+        Ok(self.request_draft(draft).await?.payload)
+    }
+
+    /// Sends a [request](Self::request) with an event tag, headers or further fields, and returns the whole reply.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*; use bellwether_message::{Draft, Instance, Topic};
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let question = Draft::new(Topic::new("prices:eur")?, "price_wanted").text("sku-7");
+    /// let reply = bus.request_draft(question).await?;
+    /// println!("{} has answered", reply.reporting_node);
+    /// # Ok(()) }
+    /// ```
+    pub async fn request_draft(&self, draft: Draft) -> Result<Message<Vec<u8>>, Error> {
         self.ask(draft, AS_BYTES).await
     }
 
     /// Returns all members with their tags, and again after each change. A slow reader skips lists, and ends with the true one.
     /// While the node is cut off or away, the list stays as it was, and has `cut_off`.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut lists = bus.watch_members().await?;
+    /// while let Some(list) = lists.next().await.transpose()? {
+    ///     println!("{} members", list.members.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn watch_members(&self) -> Result<Subscription<MemberList>, Error> {
-        let (lists, mut follower) = (self.adapter()?.watch_members().await?, Follower::default());
-        let news = lists.try_filter_map(move |list| future::ok(follower.on_list(list)));
+        self.watch_members_with(&[]).await
+    }
+
+    /// [Watches](Self::watch_members) the members that have all of these tags, each a name with its value.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut web_hosts = bus.watch_members_with(&[("role", "web")]).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn watch_members_with(&self, tags: &[(&str, &str)]) -> Result<Subscription<MemberList>, Error> {
+        let wanted = Vec::from_iter(
+            tags.iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+        );
+        let lists = self.adapter()?.watch_members().await?;
+        let mut follower = Follower::default();
+        let news = lists.try_filter_map(move |mut list| {
+            let has_all =
+                |member: &WatchedMember| wanted.iter().all(|(name, value)| member.tags.get(name) == Some(value));
+            list.members.retain(has_all);
+            future::ok(follower.on_list(list))
+        });
         Ok(Subscription::new(news, self))
     }
 
     /// This bus in another instance.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*; use bellwether_message::{Draft, Instance, Topic};
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// bus.on(Instance::Audit).publish("logins", "ann").await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn on(&self, instance: Instance) -> Self {
         let bus = self.clone();
@@ -123,6 +261,13 @@ impl Bus {
 
     /// This bus, with subscriptions that join a queue group: each message goes to only one of the mesh's subscriptions with this
     /// name and the same pattern.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut questions = bus.in_queue("pricers").subscribe_text("prices:*").await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn in_queue(&self, name: &str) -> Self {
         let queue = Some(name.into());
@@ -130,6 +275,14 @@ impl Bus {
     }
 
     /// This bus with another time limit for requests. Default: 5 s.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let patient = bus.with_timeout(std::time::Duration::from_secs(60));
+    /// let report = patient.request_text("reports:monthly", "2026-12").await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let bus = self.clone();
@@ -138,6 +291,14 @@ impl Bus {
 
     /// Delivers what this bus and its clones have published, and ends their subscriptions and requests. **It shuts an embedded
     /// node down.** The node of a client goes on, and delivers the rest. Call it before the program exits.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// bus.publish_text("backup:status", "done").await?;
+    /// bus.close().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn close(&self) -> Result<(), Error> {
         self.shared.is_closed.send_replace(true);
         self.shared.publishes.closed().await;
@@ -166,7 +327,12 @@ impl Bus {
         Ok(Subscription::new(messages, self))
     }
 
-    async fn ask<T>(&self, request: Draft, parse: Parse<T>) -> Result<T, Error> {
+    async fn ask<T>(&self, mut request: Draft, parse: Parse<T>) -> Result<Message<T>, Error> {
+        // The first reply counts. Where many hosts run a command, those that fail would be quicker than the one that has the answer.
+        request
+            .headers
+            .replace(REPORT_FAILURE, "deliberate")
+            .map_err(Error::failed)?;
         let asking = async {
             let mut waiting = self.shared.inbox.expect(self.adapter()?, self.closed()).await?;
             self.send(self.instance, request.reply_to(waiting.address())).await?;
@@ -174,7 +340,12 @@ impl Bus {
         };
         let (answered, waited) = (timeout(self.timeout, asking).await, self.timeout);
         let reply = answered.map_err(|_| Error::TimedOut { waited })??;
-        Ok(Message::parse(reply, self, parse)?.payload)
+        if reply.draft.event == FAILED_EVENT {
+            let reason = String::from_utf8_lossy(&reply.draft.payload).into_owned();
+            let node = reply.id.node;
+            return Err(Error::ResponderFailed { node, reason });
+        }
+        Message::parse(reply, self, parse)
     }
 
     fn adapter(&self) -> Result<&dyn Adapter, Error> {

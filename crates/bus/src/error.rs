@@ -29,6 +29,14 @@ pub enum Error {
         /// The time limit.
         waited: Duration,
     },
+    /// The responder has received the request, and [says that it has failed](Message::reply_failed).
+    #[error("the responder at {node} has failed: {}", excerpt(reason))]
+    ResponderFailed {
+        /// The node of the responder.
+        node: NodeId,
+        /// The responder's own words.
+        reason: String,
+    },
     /// Messages that the subscription will not get.
     #[error("{}{} messages of {} are missing: {}", if .0.exact { "" } else { "up to " }, .0.count, .0.node, .0.cause)]
     Gap(Gap),
@@ -51,7 +59,10 @@ pub enum Error {
 impl Error {
     /// Whether the message of a failed publish, request or reply may be published all the same.
     pub fn may_be_published(&self) -> bool {
-        matches!(self, Self::Uncertain(_) | Self::TimedOut { .. } | Self::Unparsed { .. })
+        matches!(
+            self,
+            Self::Uncertain(_) | Self::TimedOut { .. } | Self::ResponderFailed { .. } | Self::Unparsed { .. }
+        )
     }
 
     #[doc(hidden)]

@@ -4,13 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bellwether_lock::Mutex;
-use bellwether_message::{Draft, Instance, MessageId, Pattern};
+use bellwether_message::{Instance, Pattern};
 use futures_util::{Stream, StreamExt};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::{Adapter, Error};
-
-type Reply = (MessageId, Draft);
+use crate::{Adapter, Error, Received};
 
 /// Opens its subscription for the first request, and again after the subscription has ended.
 pub(crate) struct Inbox {
@@ -24,14 +22,14 @@ struct Open {
     /// The levels with which the topics of all replies begin.
     name: String,
     /// By the topic of their reply. Each call of the program has one entry while it runs.
-    requests: HashMap<String, oneshot::Sender<Reply>>,
+    requests: HashMap<String, oneshot::Sender<Received>>,
 }
 
 /// A request that waits for its reply. Once it is dropped, replies are discarded.
 pub(crate) struct Waiting<'a> {
     inbox: &'a Inbox,
     topic: String,
-    reply: oneshot::Receiver<Reply>,
+    reply: oneshot::Receiver<Received>,
 }
 
 impl Default for Inbox {
@@ -55,7 +53,10 @@ impl Inbox {
             let replies = adapter.subscribe(Instance::Events, pattern, true).await?;
             let requests = HashMap::new();
             *self.open.lock() = Some(Open { name, requests });
-            tokio::spawn(hand_out(replies.take_until(Box::pin(closed)), self.open.clone()));
+            tokio::spawn(hand_out(
+                replies.take_until(Box::pin(closed)),
+                Serving(self.open.clone()),
+            ));
         }
         let mut open = self.open.lock();
         let open = open.as_mut().ok_or_else(|| Error::failed(ENDED))?;
@@ -68,16 +69,24 @@ impl Inbox {
 
 const ENDED: &str = "the subscription for replies has ended: the bus is closed, or its node has stopped or refuses it";
 
+/// Marks the subscription as ended when it is dropped. That also happens with the runtime of the first request, which a bus may outlive.
+struct Serving(Arc<Mutex<Option<Open>>>);
+
+impl Drop for Serving {
+    fn drop(&mut self) {
+        *self.0.lock() = None;
+    }
+}
+
 /// A reply that is lost shows as a timeout of its request.
-async fn hand_out(mut replies: impl Stream<Item = Result<Reply, Error>> + Unpin, open: Arc<Mutex<Option<Open>>>) {
+async fn hand_out(mut replies: impl Stream<Item = Result<Received, Error>> + Unpin, serving: Serving) {
     while let Some(item) = replies.next().await {
-        if let (Ok(reply), Some(open)) = (item, &mut *open.lock())
-            && let Some(request) = open.requests.remove(reply.1.topic.as_str())
+        if let (Ok(reply), Some(open)) = (item, &mut *serving.0.lock())
+            && let Some(request) = open.requests.remove(reply.draft.topic.as_str())
         {
             let _ = request.send(reply);
         }
     }
-    *open.lock() = None;
 }
 
 impl Waiting<'_> {
@@ -85,7 +94,7 @@ impl Waiting<'_> {
         format!("{}/{}", Instance::Events, self.topic)
     }
 
-    pub(crate) async fn reply(&mut self) -> Result<Reply, Error> {
+    pub(crate) async fn reply(&mut self) -> Result<Received, Error> {
         (&mut self.reply).await.map_err(|_| Error::Uncertain(ENDED.into()))
     }
 }

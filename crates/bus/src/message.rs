@@ -1,13 +1,22 @@
 //! Received messages, and the replies to them.
 
-use bellwether_message::{ContentType, Draft, Headers, Instance, MessageId, NodeId, Topic};
+use std::fmt;
+
+use bellwether_message::{ContentType, Draft, Headers, Instance, MessageId, NodeId, Timestamp, Topic};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Bus, Error};
+use crate::{Bus, Error, Received};
 
 /// The beginnings of the topics in `events` that take replies, for our clients and for NATS clients.
 const INBOXES: [&str; 2] = ["_inbox:", "$nats:_INBOX:"];
+
+/// Header by which a request asks to be told of a failure. Other askers would take the reason for the answer. With the value `true`, each
+/// command of `bellwether reply` that fails is reported, too.
+pub const REPORT_FAILURE: &str = "Report-Failure";
+/// Event tag of the reply that tells of a failure. Its payload is the reason.
+pub const FAILED_EVENT: &str = "reply_failed";
+const REPLY_EVENT: &str = "reply";
 
 /// Takes or reads a payload. After an error, the payload is still there.
 pub(crate) type Parse<T> = fn(&mut Vec<u8>) -> Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -26,11 +35,16 @@ pub struct Message<T> {
     pub reporting_node: NodeId,
     /// Unique in the mesh.
     pub id: MessageId,
-    /// The event tag, which names its type. A bus publishes with `message`.
+    /// The event tag, which names its type. Unless a [draft](Bus::publish_draft) names another, it is `message`.
     pub event: String,
     /// The headers of the publisher. `Bellwether-User` names the user of a web page.
     pub headers: Headers,
-    correlation_id: Option<String>,
+    /// When it was published, by the clock of the reporting node.
+    pub timestamp: Timestamp,
+    /// The content type that the publisher has given the payload.
+    pub content_type: ContentType,
+    /// An id that related messages share. A reply has that of its request.
+    pub correlation_id: Option<String>,
     reply_to: Option<(String, Bus)>,
 }
 
@@ -42,22 +56,65 @@ impl<T> Message<T> {
 
     /// Answers a request with a value as JSON. It does nothing if the message is no request. It fails if the reply address is no
     /// inbox, so that a request cannot make this program publish elsewhere.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(request: Message<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// request.reply(&995).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn reply(&self, value: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         let json = serde_json::to_vec(value).map_err(Error::failed)?;
-        self.reply_with(ContentType::Json, json).await
+        self.reply_with(REPLY_EVENT, ContentType::Json, json).await
     }
 
     /// [Replies](Self::reply) with plain text.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(request: Message<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// request.reply_text(request.payload.to_uppercase()).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn reply_text(&self, text: impl Into<String>) -> Result<(), Error> {
-        self.reply_with(ContentType::Text, text.into().into()).await
+        self.reply_with(REPLY_EVENT, ContentType::Text, text.into().into())
+            .await
     }
 
     /// [Replies](Self::reply) with bytes.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(request: Message<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// request.reply_bytes([0xca, 0xfe]).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn reply_bytes(&self, bytes: impl Into<Vec<u8>>) -> Result<(), Error> {
-        self.reply_with(ContentType::Bytes, bytes.into()).await
+        self.reply_with(REPLY_EVENT, ContentType::Bytes, bytes.into()).await
     }
 
-    async fn reply_with(&self, content_type: ContentType, payload: Vec<u8>) -> Result<(), Error> {
+    /// Tells the asker that its request has failed, so that it need not wait for its time limit. A bus gets
+    /// [`Error::ResponderFailed`], and `bellwether request` prints the reason. An asker that has not sent the header
+    /// `Report-Failure` gets nothing.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(request: Message<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// match request.payload.parse::<u32>() {
+    ///     Ok(number) => request.reply(&number.count_ones()).await?,
+    ///     Err(err) => request.reply_failed(err).await?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn reply_failed(&self, reason: impl fmt::Display) -> Result<(), Error> {
+        if self.headers.view().get(REPORT_FAILURE).is_none() {
+            return Ok(());
+        }
+        let reason = reason.to_string().into();
+        self.reply_with(FAILED_EVENT, ContentType::Text, reason).await
+    }
+
+    async fn reply_with(&self, event: &'static str, content_type: ContentType, payload: Vec<u8>) -> Result<(), Error> {
         let Some((address, bus)) = &self.reply_to else {
             return Ok(());
         };
@@ -65,26 +122,28 @@ impl<T> Message<T> {
             .filter(|topic| INBOXES.iter().any(|inbox| topic.starts_with(inbox)))
             .and_then(|topic| Topic::new(topic).ok());
         let refusal = || format!("the reply address {address:?} is no inbox, such as \"events/_inbox:NAME\"");
-        let mut reply = Draft::new(topic.ok_or_else(|| Error::failed(refusal()))?, "reply");
+        let mut reply = Draft::new(topic.ok_or_else(|| Error::failed(refusal()))?, event);
         (reply.correlation_id, reply.causation_id) = (self.correlation_id.clone(), Some(self.id.to_string()));
         let reply = reply.payload(content_type, payload);
         bus.send(Instance::Events, reply).await.map(drop)
     }
 
-    pub(crate) fn parse((id, mut draft): (MessageId, Draft), bus: &Bus, parse: Parse<T>) -> Result<Self, Error> {
-        let mut bytes = std::mem::take(&mut draft.payload);
+    pub(crate) fn parse(mut received: Received, bus: &Bus, parse: Parse<T>) -> Result<Self, Error> {
+        let mut bytes = std::mem::take(&mut received.draft.payload);
         match parse(&mut bytes) {
-            Ok(payload) => Ok(Self::new(id, draft, bus, payload)),
+            Ok(payload) => Ok(Self::new(received, bus, payload)),
             Err(cause) => {
-                let message = Box::new(Message::new(id, draft, bus, bytes));
+                let message = Box::new(Message::new(received, bus, bytes));
                 Err(Error::Unparsed { message, cause })
             }
         }
     }
 
-    fn new(id: MessageId, draft: Draft, bus: &Bus, payload: T) -> Self {
+    fn new(Received { id, timestamp, draft }: Received, bus: &Bus, payload: T) -> Self {
         Self {
             payload,
+            timestamp,
+            content_type: draft.content_type,
             topic: draft.topic,
             originating_node: draft.originating_node.unwrap_or_else(|| id.node.clone()),
             reporting_node: id.node.clone(),

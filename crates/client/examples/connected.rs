@@ -4,7 +4,7 @@
 
 use std::error::Error;
 
-use bellwether_client::{Client, Delivery, Instance, Pattern, Topic};
+use bellwether_client::Client;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -18,23 +18,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 pub(crate) async fn order(node: &str) -> Result<(), Box<dyn Error>> {
-    let client = Client::connect(node).await?;
-    let mut orders = client
-        .subscribe([(Instance::Events, Pattern::new("orders:*")?)])
-        .open()
-        .await?;
-    let (topic, order) = (Topic::new("orders:new")?, Order { number: 7 });
-    client
-        .publish_json(Instance::Events, topic, "order_placed", &order)
-        .await?;
-    while let Some(delivery) = orders.next().await {
-        match delivery? {
-            Delivery::Message(message) => {
-                println!("{:?} from {}", message.json::<Order>()?, message.reporting_node);
-                break;
-            }
-            notice => println!("{notice:?}"),
-        }
+    let bus = Client::connect(node).await?.bus();
+    let mut orders = bus.subscribe::<Order>("orders:*").await?;
+    bus.publish("orders:new", &Order { number: 7 }).await?;
+    if let Some(order) = orders.next().await.transpose()? {
+        println!("{:?} from {}", order.payload, order.reporting_node);
     }
-    Ok(())
+    Ok(bus.close().await?)
 }

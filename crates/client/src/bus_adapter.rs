@@ -1,10 +1,12 @@
 //! The [`Bus`] of a client.
 
-use bellwether_bus::{Adapter, Bus, Error, MemberList, Opening};
+use bellwether_bus::{Adapter, Bus, Error, MemberList, Opening, Received};
 use bellwether_message::{Draft, Instance, MessageId, Pattern};
 use futures_util::future::{self, BoxFuture};
 use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, sleep};
 
+use crate::backoff::Backoff;
 use crate::request::NO_RESPONDERS;
 use crate::{CallError, Client, Continuation, Delivery, Loss, PublishError};
 
@@ -17,18 +19,38 @@ impl Client {
 
 struct OfClient(Client);
 
+impl OfClient {
+    /// A service outlives the restarts of its node. So a publish that finds no node waits, as long as one under way does.
+    async fn publish_when_there(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
+        let began = Instant::now();
+        let mut backoff = Backoff::default();
+        loop {
+            let published = self.0.publish(instance, draft).await;
+            let left = self.0.settings().options.repeat_within.saturating_sub(began.elapsed());
+            match published {
+                Err(PublishError::NotPublished {
+                    source: CallError::Unreachable { .. },
+                }) if !left.is_zero() => sleep(backoff.next_delay().min(left)).await,
+                published => return published,
+            }
+        }
+    }
+}
+
 impl Adapter for OfClient {
     fn publish(&self, instance: Instance, draft: Draft) -> BoxFuture<'_, Result<MessageId, Error>> {
         Box::pin(async move {
-            self.0.publish(instance, &draft).await.map_err(|err| match err {
-                _ if err.call().and_then(CallError::reason) == Some(NO_RESPONDERS) => Error::NoResponders,
-                PublishError::Draft { .. } | PublishError::NotPublished { .. } => Error::failed(err),
-                _ => Error::Uncertain(err.into()),
-            })
+            self.publish_when_there(instance, &draft)
+                .await
+                .map_err(|err| match err {
+                    _ if err.call().and_then(CallError::reason) == Some(NO_RESPONDERS) => Error::NoResponders,
+                    PublishError::Draft { .. } | PublishError::NotPublished { .. } => Error::failed(err),
+                    _ => Error::Uncertain(err.into()),
+                })
         })
     }
 
-    fn subscribe(&self, instance: Instance, pattern: Pattern, at_once: bool) -> Opening<'_, (MessageId, Draft)> {
+    fn subscribe(&self, instance: Instance, pattern: Pattern, at_once: bool) -> Opening<'_, Received> {
         let is_queue = pattern.queue().is_some();
         let mut subscribe = self.0.subscribe([(instance, pattern)]);
         subscribe.waits_for_nodes = !at_once;
@@ -65,13 +87,18 @@ impl Adapter for OfClient {
 }
 
 /// `None` for a notice that means no loss.
-fn item(delivery: Delivery, is_queue: bool) -> Option<Result<(MessageId, Draft), Error>> {
+fn item(delivery: Delivery, is_queue: bool) -> Option<Result<Received, Error>> {
     Some(Err(match delivery {
         Delivery::Message(message) => {
             let mut draft = Draft::new(message.topic, message.event).headers(message.headers);
             (draft.reply_to, draft.correlation_id) = (message.reply_to, message.correlation_id);
             (draft.originating_node, draft.payload) = (Some(message.originating_node), message.payload.into());
-            return Some(Ok((message.id, draft)));
+            draft.content_type = message.content_type;
+            return Some(Ok(Received {
+                id: message.id,
+                timestamp: message.timestamp,
+                draft,
+            }));
         }
         // After a disconnection, the subscription resumes before the gap, or reports that it could not.
         Delivery::Gap(gap) if !gap.is_disconnection() => Error::Gap(gap),

@@ -4,7 +4,7 @@
 
 use std::error::Error;
 
-use bellwether::{Delivery, Instance, Node, NodeId, Pattern, Topic};
+use bellwether::{Node, NodeId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,27 +23,14 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     };
     let shop = builder("shop")?.start().await?;
     let seed = shop.listen_addr().ok_or("the shop has no mesh")?.to_string();
-    let billing = builder("billing")?.seed(seed).start().await?;
-    billing.joined().await;
+    let billing = builder("billing")?.seed(seed).start().await?.bus();
+    let shop = shop.bus();
 
-    let (mut orders, _) = billing.subscribe(Instance::Events, [Pattern::new("orders:*")?]).await?;
-    shop.publish_json(
-        Instance::Events,
-        Topic::new("orders:new")?,
-        "order_placed",
-        &Order { number: 7 },
-    )?;
-    while let Some(delivery) = orders.next().await {
-        match delivery {
-            Delivery::Message(message) => {
-                let order: Order = serde_json::from_slice(message.payload())?;
-                println!("{order:?} from {}", message.reporting_node());
-                break;
-            }
-            notice => println!("{notice:?}"),
-        }
+    let mut orders = billing.subscribe::<Order>("orders:*").await?;
+    shop.publish("orders:new", &Order { number: 7 }).await?;
+    if let Some(order) = orders.next().await.transpose()? {
+        println!("{:?} from {}", order.payload, order.reporting_node);
     }
-    billing.shutdown().await;
-    shop.shutdown().await;
-    Ok(())
+    billing.close().await?;
+    Ok(shop.close().await?)
 }

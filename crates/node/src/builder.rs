@@ -1,7 +1,7 @@
-//! Configuring and starting a node from code, without files or environment variables.
+//! Configuring and starting a node from code, without a configuration file or environment variables.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +63,22 @@ impl NodeBuilder {
     pub fn secrets<S: AsRef<[u8]>>(mut self, secrets: impl IntoIterator<Item = S>) -> Result<Self, ConfigError> {
         self.config.secrets = Secrets::new(secrets.into_iter().map(|secret| secret.as_ref().to_vec()))?;
         Ok(self)
+    }
+
+    /// Reads the cluster secrets from a key file, as the setting `secret_file` does.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if the file cannot be read, has no valid secret, or can be read by everybody.
+    #[expect(clippy::result_large_err, reason = "called once, before the node starts")]
+    pub fn secret_file(mut self, file: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        self.config.secrets = Secrets::read(file.as_ref())?;
+        Ok(self)
+    }
+
+    /// Gives the node a tag, such as `role` with the value `web`, by which others select it.
+    pub fn tag(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.config.integration.tags.insert(name.into(), value.into());
+        self
     }
 
     /// Sets the UDP address on which to listen for other nodes. Port 0 takes a free port. Default: a free port of

@@ -1,13 +1,14 @@
 //! The [`Bus`] of an embedded node.
 
-use bellwether_broker::{Delivery, GapCause};
-use bellwether_bus::{Adapter, Bus, Error, MemberList, Opening};
+use bellwether_broker::{Attempt, Delivery, GapCause, PublishError};
+use bellwether_bus::{Adapter, Bus, Error, MemberList, Opening, Received};
 use bellwether_mesh::Subscription;
 use bellwether_message::{Draft, Instance, MessageId, Pattern};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use tokio_util::sync::CancellationToken;
 
+use crate::messaging::publishing::Searched;
 use crate::monitoring::member_lists::MemberLists;
 use crate::node::Node;
 
@@ -49,14 +50,27 @@ impl Adapter for OfNode {
                     Error::failed(NOT_JOINED)
                 });
             }
+            let searching = self
+                .0
+                .internals()
+                .search_elsewhere(instance, &draft, Attempt::default(), false);
+            let _under_way = match searching.await.map_err(failure)? {
+                Searched::New(under_way) => under_way,
+                Searched::Published(id) => return Ok(id),
+                Searched::Later(_) => return Err(Error::failed("a delayed message has this idempotency key")),
+            };
             self.0.internals().spool_room(instance, &draft.topic).await;
-            let id = self.0.publish(instance, &draft).map_err(Error::failed)?;
+            let id = self
+                .0
+                .publish_once(instance, &draft, Attempt::default())
+                .map_err(failure)?
+                .id;
             (self.0.stored(&id).await).map_err(|err| Error::Uncertain(err.into()))?;
             Ok(id)
         })
     }
 
-    fn subscribe(&self, instance: Instance, pattern: Pattern, at_once: bool) -> Opening<'_, (MessageId, Draft)> {
+    fn subscribe(&self, instance: Instance, pattern: Pattern, at_once: bool) -> Opening<'_, Received> {
         Box::pin(async move {
             let subscription = match at_once {
                 true => self.0.internals().subscribe_at_once(instance, [pattern.clone()], None),
@@ -92,6 +106,13 @@ impl Adapter for OfNode {
     }
 }
 
+fn failure(err: PublishError) -> Error {
+    match err {
+        PublishError::UnknownOutcome => Error::Uncertain(err.into()),
+        _ => Error::failed(err),
+    }
+}
+
 struct Reader {
     node: Node,
     subscription: Subscription,
@@ -100,7 +121,7 @@ struct Reader {
 
 impl Reader {
     /// The next item, and the reader unless that item is the last.
-    async fn next(mut self) -> Option<(Result<(MessageId, Draft), Error>, Option<Self>)> {
+    async fn next(mut self) -> Option<(Result<Received, Error>, Option<Self>)> {
         let item = loop {
             let delivery = tokio::select! {
                 biased;
@@ -108,7 +129,13 @@ impl Reader {
                 reason = self.node.supervisor().failed() => return Some((Err(Error::failed(reason)), None)),
             };
             match delivery {
-                Delivery::Message(message) => break Ok((message.id(), message.to_draft())),
+                Delivery::Message(message) => {
+                    break Ok(Received {
+                        id: message.id(),
+                        timestamp: message.timestamp(),
+                        draft: message.to_draft(),
+                    });
+                }
                 // The instance's policy has ended the subscription, which reads too slowly.
                 Delivery::Gap(gap) if gap.cause == GapCause::Disconnected => {
                     match self

@@ -35,6 +35,10 @@ for_both! {
     a_request_fails_without_responders_and_at_its_time_limit,
     requests_work_with_the_commands_and_with_nats_clients,
     a_reply_goes_only_to_an_inbox,
+    a_draft_keeps_its_fields_and_its_key_holds_at_every_node,
+    a_responder_says_that_it_has_failed,
+    members_are_selected_by_their_tags,
+    a_bus_outlives_the_runtime_of_its_first_request,
     a_slow_reader_is_told_of_each_lost_message,
     a_disconnected_reader_goes_on,
     a_crash_is_an_item_and_a_change_of_the_members,
@@ -147,6 +151,115 @@ async fn values_text_and_bytes_travel_both_ways_and_a_bad_payload_ends_nothing(s
         let got = next(&mut all).await.unwrap();
         assert_eq!((&got.payload[..], got.originating_node.as_str()), (expected, "own"));
     }
+}
+
+async fn a_draft_keeps_its_fields_and_its_key_holds_at_every_node(source: Source) {
+    let mesh = mesh(source).await;
+    let mut orders = mesh.bus.subscribe_text("orders:*").await.unwrap();
+    let mut order = Draft::new(Topic::new("orders:new").unwrap(), "placed").text("7");
+    order.correlation_id = Some("cart-1".to_owned());
+    order.headers.push("idempotency-key", "order-7").unwrap();
+    let id = mesh.far.publish_draft(order.clone()).await.unwrap();
+    assert_eq!(mesh.bus.publish_draft(order.clone()).await.unwrap(), id);
+    order.headers.replace("idempotency-key", "order-8").unwrap();
+    let got = next(&mut orders).await.unwrap();
+    assert_eq!(
+        (&got.id, &*got.event, got.correlation_id.as_deref()),
+        (&id, "placed", Some("cart-1"))
+    );
+    assert_eq!(got.content_type, order.content_type);
+    assert_eq!(got.headers.view().get("idempotency-key"), Some("order-7"));
+
+    let own = mesh.bus.publish_draft(order.clone()).await.unwrap();
+    assert_eq!(mesh.bus.publish_draft(order).await.unwrap(), own);
+    let last = mesh.bus.publish_text("orders:new", "last").await.unwrap();
+    assert_eq!(
+        [next(&mut orders).await.unwrap().id, next(&mut orders).await.unwrap().id],
+        [own, last]
+    );
+}
+
+async fn a_responder_says_that_it_has_failed(source: Source) {
+    let mesh = mesh(source).await;
+    let mut questions = mesh.bus.subscribe_text("prices").await.unwrap();
+    tokio::spawn(async move {
+        while let Some(question) = questions.next().await {
+            let question = question.unwrap();
+            question.reply_failed("no such article").await.unwrap();
+            question.reply_text("too late").await.unwrap();
+        }
+    });
+    let failed = mesh.far.request_text("prices", "sku-7").await.unwrap_err();
+    assert_eq!(failed.to_string(), "the responder at own has failed: no such article");
+    assert!(failed.may_be_published());
+    mesh.peer
+        .run("request events prices --timeout 20s")
+        .await
+        .expect(0, &["own: no such article"]);
+
+    // It would take the reason for the answer.
+    let unaware = Client::connect(mesh.peer.url()).await.unwrap();
+    let question = Draft::new(Topic::new("prices").unwrap(), "wanted").text("sku-7");
+    let answer = unaware.request(Instance::Events, &question, SOON).await.unwrap();
+    assert_eq!(answer.payload, "too late");
+}
+
+async fn members_are_selected_by_their_tags(source: Source) {
+    let mesh = mesh(source).await;
+    let key_file = mesh
+        .lab
+        .write("keys", &format!("# of the lab\n{}\n", mesh.lab.secret()));
+    let db = mesh
+        .lab
+        .without_secret("db")
+        .secret_file(key_file)
+        .unwrap()
+        .listen(mesh.lab.any_port());
+    let _db = db
+        .tag("role", "db")
+        .seed(mesh.peer.mesh().to_string())
+        .start()
+        .await
+        .unwrap();
+    for (role, expected) in [("web", "peer"), ("db", "db")] {
+        let mut lists = mesh.bus.watch_members_with(&[("role", role)]).await.unwrap();
+        let mut members = Vec::new();
+        while members.is_empty() {
+            members = next(&mut lists).await.unwrap().members;
+        }
+        assert_eq!(
+            Vec::from_iter(members.iter().map(|member| member.node.as_str())),
+            [expected]
+        );
+    }
+}
+
+async fn a_bus_outlives_the_runtime_of_its_first_request(source: Source) {
+    let mesh = mesh(source).await;
+    let mut pings = mesh.far.subscribe_text("ping").await.unwrap();
+    tokio::spawn(async move {
+        while let Some(ping) = pings.next().await {
+            ping.unwrap().reply_text("pong").await.unwrap();
+        }
+    });
+    for _ in 0..3 {
+        let bus = mesh.bus.clone();
+        let asking = tokio::task::spawn_blocking(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(bus.request_text("ping", ""))
+        });
+        assert_eq!(asking.await.unwrap().unwrap(), "pong");
+    }
+}
+
+#[tokio::test]
+async fn a_publish_that_begins_while_its_node_is_away_waits() {
+    let mut mesh = mesh(Source::Connected).await;
+    let mut own = mesh.own.take().unwrap();
+    own.terminate().await;
+    let publishing = mesh.bus.publish_text("orders:new", "7");
+    let (published, _own) = tokio::join!(publishing, mesh.lab.restart(&own, &mesh.peer));
+    assert_eq!(published.unwrap().node.as_str(), "own");
 }
 
 async fn invalid_input_publishes_nothing(source: Source) {

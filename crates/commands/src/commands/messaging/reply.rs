@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use bellwether_client::bus::{FAILED_EVENT, REPORT_FAILURE};
 use bellwether_client::{Client, Delivery, Message, ReplyError};
 use bellwether_message::{Instance, MAX_PAYLOAD_BYTES, Pattern};
 use bytes::Bytes;
@@ -28,10 +29,6 @@ use crate::output::printable;
 
 /// Event tag of the replies.
 const EVENT: &str = "reply";
-/// Header by which a request asks for a reply even if the command fails. Its value is `true`.
-pub(super) const REPORT_FAILURE: &str = "Report-Failure";
-/// Event tag of the reply for a failed command. Its payload is the reason.
-pub(super) const FAILED_EVENT: &str = "reply_failed";
 const CANNOT_READ: &str = "cannot read the output of the command";
 
 /// Answer requests until Ctrl-C

@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use bellwether_client::bus::{FAILED_EVENT, REPORT_FAILURE};
 use bellwether_client::{Message, RequestError};
 use bellwether_message::{Instance, Topic};
 use clap::Args;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 use crate::arguments::publishing::DraftOptions;
 use crate::ask::NodeOptions;
 use crate::duration;
-use crate::failure::Failure;
+use crate::failure::{Failure, print_stderr};
 use crate::input::Input;
 use crate::output::{Format, Output, printable};
 use crate::service_list::TagOptions;
@@ -54,7 +55,11 @@ pub(crate) struct Request {
 impl Request {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (content_type, payload) = self.draft.typed_payload(self.payload.read()?);
-        let request = self.draft.draft(self.topic.clone())?.payload(content_type, payload);
+        let mut request = self.draft.draft(self.topic.clone())?.payload(content_type, payload);
+        request
+            .headers
+            .replace(REPORT_FAILURE, "true")
+            .map_err(Failure::usage)?;
         self.node.with_client(async |client| {
             if self.all {
                 return self.ask_all(&client, request).await;
@@ -63,10 +68,19 @@ impl Request {
             let pending = inbox.ask(self.instance, &request).await?;
             let deadline = Instant::now() + self.timeout;
             let mut output = Output::stdout();
-            for received in 0..self.replies.get() {
+            let mut received = 0;
+            while received < self.replies.get() {
                 let remaining = deadline.saturating_duration_since(Instant::now());
                 match inbox.answer(&pending, remaining).await {
-                    Ok(reply) => self.print(&mut output, &reply)?,
+                    // Another responder may still answer.
+                    Ok(reply) if reply.event == FAILED_EVENT => {
+                        let why = String::from_utf8_lossy(&reply.payload);
+                        print_stderr(printable(&format!("{}: {why}", reply.reporting_node)));
+                    }
+                    Ok(reply) => {
+                        self.print(&mut output, &reply)?;
+                        received += 1;
+                    }
                     Err(RequestError::TimedOut { .. }) => return Err(self.too_few(received)),
                     Err(err) => return Err(err.into()),
                 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bellwether_client::bus::FAILED_EVENT;
 use bellwether_client::{Client, Draft, Message, RequestError};
 use bellwether_message::views::member_list::MemberList;
 use tokio::time::Instant;
 
 use super::{Request, write_payload};
-use crate::commands::messaging::reply::{FAILED_EVENT, REPORT_FAILURE};
 use crate::failure::{Failure, print_stderr};
 use crate::output::{Format, Output, printable};
 
@@ -18,9 +18,7 @@ struct Missing {
 }
 
 impl Request {
-    pub(super) async fn ask_all(&self, client: &Client, mut request: Draft) -> Result<(), Failure> {
-        let marked = request.headers.replace(REPORT_FAILURE, "true");
-        marked.map_err(Failure::usage)?;
+    pub(super) async fn ask_all(&self, client: &Client, request: Draft) -> Result<(), Failure> {
         let list = self.tags.watch_members(client, &self.hosts).await?.next().await;
         let list = list.map_err(anyhow::Error::new)?;
         let mut missing = self.expected(&list);
