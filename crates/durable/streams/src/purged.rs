@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::NodeContext;
-use crate::rules::purged::{Purged, Purges};
+use crate::rules::purged::{Hiding, Purged, Purges};
 
 /// Records that a mesh keeps, of about 2 kB of memory each. Beyond that the oldest end, whose messages are the first to leave the feeds.
 const MAX_RECORDS: usize = 10_000;
@@ -56,9 +56,17 @@ impl State {
         record
     }
 
-    /// The keys of the oldest records that have to end so that there is room for one more.
+    /// Adds a purge in place of those that it continues. Returns the changed records, the new one first: no node may be without both.
+    fn add(&mut self, node: &NodeContext, mut purged: Purged) -> Vec<Record> {
+        let absorbed = self.purges.absorb_into(&mut purged);
+        let mut changed = Vec::from_iter(self.set(node, &purged.key(), Some(&purged)));
+        changed.extend(absorbed.iter().filter_map(|key| self.set(node, key, None)));
+        changed
+    }
+
+    /// The keys of the oldest records beyond the limit.
     fn excess(&self) -> Vec<String> {
-        let count = (self.purges.len() + 1).saturating_sub(MAX_RECORDS);
+        let count = self.purges.len().saturating_sub(MAX_RECORDS);
         if count == 0 {
             return Vec::new();
         }
@@ -93,17 +101,22 @@ impl PurgedMessages {
     }
 
     /// Hides messages from the replays of this node, and tells the other nodes.
-    pub(crate) fn hide(&self, node: &NodeContext, mut purged: Purged) {
+    pub(crate) fn hide(&self, node: &NodeContext, purged: Purged, hiding: Hiding) {
         let mut state = self.register.write();
-        let mut ended = state.purges.absorb_into(&mut purged);
-        if ended.is_empty() {
-            ended = state.excess();
-            self.displaced.fetch_add(ended.len(), Ordering::Relaxed);
+        let mut changed = Vec::new();
+        let shown = (hiding == Hiding::All).then(|| state.purges.shown_within(&purged));
+        for earlier in shown.unwrap_or_default() {
+            let hidden = Purged {
+                shows_captured: false,
+                ..Purged::clone(&earlier)
+            };
+            changed.extend(state.add(node, hidden));
+            changed.extend(state.set(node, &earlier.key(), None));
         }
-        // The new record first: no node may be without both.
-        let mut changed = Vec::from_iter(state.set(node, &purged.key(), Some(&purged)));
-        ended.retain(|key| *key != purged.key());
-        changed.extend(ended.iter().filter_map(|key| state.set(node, key, None)));
+        changed.extend(state.add(node, purged));
+        let excess = state.excess();
+        self.displaced.fetch_add(excess.len(), Ordering::Relaxed);
+        changed.extend(excess.iter().filter_map(|key| state.set(node, key, None)));
         drop(state);
         self.publish(node, changed);
     }
@@ -138,7 +151,7 @@ impl PurgedMessages {
 impl Withheld for PurgedMessages {
     fn has(&self, message: &Envelope) -> bool {
         let state = self.register.read();
-        !state.purges.is_empty() && state.purges.of(message).next().is_some()
+        !state.purges.is_empty() && state.purges.of(message).any(|purged| purged.hides(message))
     }
 }
 

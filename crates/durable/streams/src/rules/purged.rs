@@ -82,6 +82,10 @@ pub(crate) struct Purged {
     /// Where the captured messages are. A stream captures the messages of a node in their order, so none between them is left.
     #[serde(default, skip_serializing_if = "Spans::is_empty")]
     pub(crate) captured: Spans,
+    /// Whether replays still have the captured messages, because the client was no administrator. The stream no longer has their ids, so
+    /// the record keeps them for the purge of one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) shows_captured: bool,
 }
 
 impl Purged {
@@ -89,26 +93,36 @@ impl Purged {
     pub(crate) fn key(&self) -> String {
         let (first, last) = self.numbers;
         let pattern = self.pattern.as_ref().map_or("", Pattern::as_str);
-        format!("purged/{}/{first}-{last}/{pattern}", self.id)
+        let part = if self.shows_captured { "-appended" } else { "" };
+        format!("purged/{}/{first}-{last}{part}/{pattern}", self.id)
     }
 
-    pub(crate) fn has(&self, message: &Envelope) -> bool {
+    /// Whether replays leave out a message that this purge [has removed](Purges::of).
+    pub(crate) fn hides(&self, message: &Envelope) -> bool {
+        !self.shows_captured || self.number_of(message).is_some()
+    }
+
+    fn has(&self, message: &Envelope) -> bool {
         let topic = message.topic();
         let is_of_purge = self.pattern.as_ref().is_none_or(|pattern| pattern.matches(topic));
         let is_of_stream = || self.topics.is_empty() || self.topics.iter().any(|own| own.receives(topic));
         if message.instance() != self.instance || !is_of_purge || !is_of_stream() {
             return false;
         }
-        let head = message.head();
-        let appended_as = head.headers().get(APPENDED_AS).and_then(|place| place.split_once('/'));
-        match appended_as {
-            Some((name, number)) if name == self.stream.as_str() && self.appended.has(message) => {
-                let (first, last) = self.numbers;
-                number.parse().is_ok_and(|number: u64| (first..=last).contains(&number))
-            }
-            // A program that forwards messages sends the header, too. Its messages are captured like any other.
-            _ => self.captured.has(message),
+        let (first, last) = self.numbers;
+        match self.number_of(message) {
+            Some(number) => (first..=last).contains(&number),
+            None => self.captured.has(message),
         }
+    }
+
+    /// The number of a message that was appended to the stream. A program that forwards messages sends the header, too, but from another
+    /// place. Its messages are captured like any other.
+    fn number_of(&self, message: &Envelope) -> Option<u64> {
+        let head = message.head();
+        let (name, number) = head.headers().get(APPENDED_AS)?.split_once('/')?;
+        let is_of_stream = name == self.stream.as_str() && self.appended.has(message);
+        number.parse().ok().filter(|_| is_of_stream)
     }
 
     /// The nodes that have published its messages.
@@ -140,7 +154,8 @@ impl Purged {
     /// Whether both are of the same topics of one stream, from its first message on.
     fn continues(&self, other: &Self) -> bool {
         let are_from_first = self.numbers.0 == 1 && other.numbers.0 == 1;
-        are_from_first && self.id == other.id && self.pattern == other.pattern && self.topics == other.topics
+        let are_alike = self.id == other.id && self.shows_captured == other.shows_captured;
+        are_from_first && are_alike && self.pattern == other.pattern && self.topics == other.topics
     }
 }
 
@@ -206,6 +221,23 @@ impl Purges {
         }
         absorbed.retain(|key| *key != new.key());
         absorbed
+    }
+
+    /// The earlier purges of single topics that show their captured messages, although an administrator's `new` purge covers them.
+    pub(crate) fn shown_within(&self, new: &Purged) -> Vec<Arc<Purged>> {
+        let covers = |topic: &Pattern| {
+            new.pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(topic.as_str()))
+        };
+        let is_covered = |earlier: &&Arc<Purged>| {
+            let has_numbers = new.numbers.0 <= earlier.numbers.0 && earlier.numbers.1 <= new.numbers.1;
+            earlier.shows_captured
+                && earlier.id == new.id
+                && has_numbers
+                && earlier.pattern.as_ref().is_some_and(covers)
+        };
+        Vec::from_iter(self.by_key.values().filter(is_covered).cloned())
     }
 
     /// Patterns that match the topics of all purges in an instance. They are widened until there are at most `most`, if their first

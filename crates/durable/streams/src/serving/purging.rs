@@ -60,7 +60,7 @@ impl Serving {
             };
             count += stream.purge(purge, Erase::Now).await?;
             if let Some(hidden) = hidden {
-                self.purged.hide(&self.node, hidden);
+                self.purged.hide(&self.node, hidden, hiding);
                 self.purged.store().await;
             }
         }
@@ -128,16 +128,20 @@ async fn describe(stream: &Arc<Stream>, purge: &Purge, appended: Spans, hiding: 
         numbers,
         appended,
         captured: Spans::default(),
+        shows_captured: false,
     };
     let is_single = purge.from == Some(purge.through);
-    if hiding == Hiding::All || is_single {
+    // Other clients do not wait for a whole stream to be read.
+    let is_of_one_topic = is_single || purge.pattern.as_ref().is_some_and(Pattern::is_literal);
+    if hiding == Hiding::All || is_of_one_topic {
         for_each_message(stream, purge, |message| {
-            if let Some(id) = origin_of(message).filter(|_| hiding == Hiding::All) {
+            if let Some(id) = origin_of(message) {
                 let place = Place {
                     epoch: id.epoch,
                     seq: id.seq,
                 };
                 purged.captured.add(&id.node, place, place);
+                purged.shows_captured = hiding != Hiding::All;
             }
             let topic = || Pattern::new(message.topic()).ok();
             let is_on_former_topic = || !purged.topics.iter().any(|own| own.receives(message.topic()));

@@ -83,6 +83,27 @@ async fn only_an_administrator_hides_published_messages_and_a_limit_hides_nothin
 }
 
 #[tokio::test]
+async fn an_administrator_hides_what_another_client_has_purged_of_a_topic() {
+    let lab = Lab::default();
+    let (node, streams) = start(&lab).await;
+    for (topic, again) in [("orders:1", Some(pattern("orders:1"))), ("orders:2", None)] {
+        capture(&node, topic, "published").await;
+        append(&streams, topic, "appended").await;
+        let name = orders();
+        let by_client = async || {
+            streams
+                .purge_hiding(&name, Some(pattern(topic)), None, Hiding::Appended)
+                .await
+        };
+        assert_eq!(by_client().await.unwrap(), 2);
+        assert_eq!(replay_of(&node, INSTANCE, topic).await, "published (1)");
+        assert_eq!(streams.purge(&name, again, None).await.unwrap(), 0);
+        by_client().await.unwrap();
+        assert_eq!(replay_of(&node, INSTANCE, topic).await, "(2)");
+    }
+}
+
+#[tokio::test]
 async fn a_stream_of_the_same_name_is_another_one() {
     let lab = Lab::default();
     let (node, streams) = start(&lab).await;

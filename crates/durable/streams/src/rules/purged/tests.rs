@@ -13,6 +13,7 @@ fn purged(pattern: &str, numbers: (u64, u64), seqs: [u64; 2]) -> Purged {
         numbers,
         appended: Spans::default(),
         captured,
+        shows_captured: false,
     }
 }
 
