@@ -25,6 +25,12 @@ async fn a_rolling_restart_under_load_loses_nothing() {
     for round in 0..rounds() * nodes.len() {
         let index = round % nodes.len();
         run_for(NORMAL_LOAD / 2).await;
+        // A subscription that was confirmed late asks the origin what it has missed. An origin that stops before it answers leaves
+        // a gap, rightly. Its first message arrives after that answer.
+        let leaving = nodes[index].name().to_owned();
+        for (node, sub) in nodes.iter_mut().zip(&subs) {
+            node.wait_for_seq(*sub, &leaving, 1).await;
+        }
         nodes[index].terminate().await;
         nodes = scenario.restart(nodes, &[index]).await;
         subs[index] = subscribe_and_publish(&mut nodes[index]).await;

@@ -56,7 +56,6 @@ impl Shown {
             alerts.push(alert);
         }
         let shown = Self { keys, alerts, began };
-        shown.note("raised");
         shown.expect_in_views(stage, None).await;
         for Alert { key, .. } in &shown.alerts {
             stage.run(WITNESS, &format!("ack {key} --by {PERSON}")).await;
@@ -78,7 +77,6 @@ impl Shown {
         }
         expect_unchanged(stage, &self.alerts, THREE_CHECKS, "a restart").await;
         self.expect_in_views(stage, Some(PERSON)).await;
-        self.note("still shown after a restart");
     }
 
     /// With their causes removed, conditions end by themselves, and events only when they are resolved.
@@ -106,7 +104,7 @@ impl Shown {
                 .map_or(Ok(()), |left| Err(format!("still shows {left}")))
         })
         .await;
-        self.note("over");
+        self.note_end();
     }
 
     /// Asks at the witness. If that has reported a problem itself, also asks at another node.
@@ -144,13 +142,10 @@ impl Shown {
         self.alerts.iter().map(|alert| alert.reporter.as_str()).collect()
     }
 
-    /// Prints how far the scene has come, for a run that fails or is slow.
-    fn note(&self, state: &str) {
+    /// Prints how long the scene took, for a run that is slow. In one line, so that the message of a scene that fails stays in sight.
+    fn note_end(&self) {
         let seconds = self.began.elapsed().as_secs();
-        println!(
-            "{}: {state}, at {seconds} s",
-            thread::current().name().unwrap_or_default()
-        );
+        println!("{}: over, at {seconds} s", thread::current().name().unwrap_or_default());
     }
 }
 
