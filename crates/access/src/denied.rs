@@ -8,9 +8,10 @@ use crate::local::{ACCOUNT_PREFIX, UNKNOWN};
 
 // Neither step names the group `bellwether`, whose members can read the cluster secret.
 pub(crate) const TO_BE_TRUSTED: &str = "use sudo, or add the account to `trusted_accounts` in the node's configuration";
-const TO_READ_LOGS: &str = "use sudo, or add the account to the group `systemd-journal`";
+const TO_READ_LOGS: &str = "use sudo, or add the account to the group `systemd-journal` or to `trusted_accounts`";
 /// Without an account, only a token helps.
-const TO_BE_KNOWN: &str = "connect from the node's own host and container, and wait for the answer, or send a token";
+const TO_BE_KNOWN: &str =
+    "send a token, or connect from an account that the node's container knows, and wait for the answer";
 
 /// An action that needs a permission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

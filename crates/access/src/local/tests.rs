@@ -15,7 +15,7 @@ fn at(hours: u32) -> Timestamp {
 fn keys() -> TokenKeys {
     TokenKeys::new(
         "lab",
-        &KeyRing::new("lab", &["0123456789abcdef0123456789abcdef"]).unwrap(),
+        &KeyRing::new("lab", ["0123456789abcdef0123456789abcdef"]).unwrap(),
     )
 }
 
@@ -145,7 +145,7 @@ fn a_refusal_names_the_account_and_the_step() {
     );
     assert_eq!(
         caller.exclusion_from(Instance::Logging).unwrap().to_string(),
-        "the account `web` may not receive anything on logging; use sudo, or add the account to the group `systemd-journal`"
+        "the account `web` may not receive anything on logging; use sudo, or add the account to the group `systemd-journal` or to `trusted_accounts`"
     );
     let unknown = access.authenticate_local(LocalClient::default(), None, at(0)).unwrap();
     let refusal = unknown.may_administer().unwrap_err().to_string();

@@ -12,6 +12,12 @@ use zeroize::Zeroizing;
 use super::key_file::MAX_BYTES;
 use crate::failure::Failure;
 
+/// Also within a sign-in link, or after `Bearer`.
+fn has_token(text: &[u8]) -> bool {
+    text.windows(TOKEN_PREFIX.len())
+        .any(|part| part == TOKEN_PREFIX.as_bytes())
+}
+
 /// Reads a new secret of at least [`MIN_SECRET_BYTES`]: the only line that is not a comment.
 pub(super) fn new_secret(input: impl Read) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let mut text = Zeroizing::new(Vec::with_capacity(MAX_BYTES + 1));
@@ -25,7 +31,7 @@ pub(super) fn new_secret(input: impl Read) -> Result<Zeroizing<Vec<u8>>, Failure
     let lines = text.split(|byte| *byte == b'\n');
     let secrets = lines.filter_map(|line| secret::in_line(line).transpose());
     let problem = match secrets.collect::<Result<Vec<_>, _>>().map_err(Failure::usage)?[..] {
-        [secret] if secret.starts_with(TOKEN_PREFIX.as_bytes()) => {
+        [secret] if has_token(secret) => {
             "this is an access token, not a secret; make one with `bellwether secret new`".to_owned()
         }
         [secret] if is_error_message(secret) => {
@@ -73,6 +79,11 @@ mod tests {
             ("0123456789abcdef\n0123456789abcdef", "several lines"),
             ("# 0123456789abcdef0123456789abcdef", "comment"),
             ("bwt1_eyJpZCI6ImEwYTY5OWRiNmZlOTk5.AAAA", "an access token"),
+            (
+                "https://web-1:7443/dashboard#token=bwt1_eyJpZCI6ImEwYTY5.AAAA",
+                "an access token",
+            ),
+            ("Bearer bwt1_eyJpZCI6ImEwYTY5OWRiNmZlOTk5.AAAA", "an access token"),
             ("bash: line 1: bellwether: command not found", "an error message"),
             (&long, "more than"),
             (&long[..40], "repeat"),

@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use bellwether::config::Layer;
 use bellwether_access::{Claims, Revoked, TOKEN_PREFIX, TokenId};
 use bellwether_store::replace_private_file;
 use clap::Args;
@@ -13,11 +14,12 @@ use clap::Args;
 use super::read_token_arg;
 use crate::failure::{Failure, print_stderr};
 use crate::output;
+use crate::settings::SERVICE_CONFIG;
 
 /// Mode of a new list. All users may read it, since nodes run as other users and IDs are not secret.
 const MODE: u32 = 0o644;
 
-/// Add a token to a node's list of revoked tokens; all nodes refuse it within seconds
+/// Add a token to a node's list of revoked tokens; once that node has read it, all nodes refuse it
 #[derive(Debug, Args)]
 pub(super) struct Revoke {
     /// Token, its ID or a sign-in link, or `-` to read it from standard input
@@ -41,8 +43,22 @@ impl Revoke {
         };
         let context = || format!("cannot add the token to {}", self.file.display());
         append(&self.file, id, &remark).with_context(context)?;
+        if is_unread(&self.file, Path::new(SERVICE_CONFIG)) {
+            let file = self.file.display();
+            print_stderr(format_args!(
+                "warning: `access.revoked_tokens` in {SERVICE_CONFIG} does not name {file}: the token stays valid until a node reads that file"
+            ));
+        }
         output::print(id.to_string())
     }
+}
+
+/// Whether a node with this configuration does not read the list. False if the host has no such node.
+fn is_unread(list: &Path, config: &Path) -> bool {
+    Layer::read(config).is_ok_and(|layer| {
+        let named = layer.access.and_then(|access| access.revoked_tokens);
+        named.and_then(|named| fs::canonicalize(named).ok()) != fs::canonicalize(list).ok()
+    })
 }
 
 /// Appends an ID by replacing the file atomically: a node that reads it meanwhile gets the old list or the new one.
@@ -139,6 +155,20 @@ mod tests {
         fs::write(&file, [&utf16[..], format!("{other}\n").as_bytes()].concat()).unwrap();
         append(&file, new, "").unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), format!("{one}\r\n{other}\n{new}\n"));
+    }
+
+    #[test]
+    fn a_list_that_the_node_of_the_host_does_not_name_is_noticed() {
+        let folder = tempfile::tempdir().unwrap();
+        let [list, typo, config] = ["revoked", "revokd", "node.toml"].map(|name| folder.path().join(name));
+        for file in [&list, &typo] {
+            fs::write(file, "").unwrap();
+        }
+        assert!(!is_unread(&list, &config));
+        fs::write(&config, "[access]").unwrap();
+        assert!(is_unread(&list, &config));
+        fs::write(&config, format!("[access]\nrevoked_tokens = {list:?}")).unwrap();
+        assert!(!is_unread(&list, &config) && is_unread(&typo, &config));
     }
 
     #[test]
