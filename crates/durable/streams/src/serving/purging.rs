@@ -71,7 +71,8 @@ impl Serving {
 /// The last number of a purge. It is fixed before the purge, so that exactly the removed messages are hidden.
 async fn last_up_to(stream: &Arc<Stream>, through: u64) -> Result<u64, PurgeError> {
     if through > stream.stored.borrow().last {
-        // An empty purge is answered after the appends that its client has sent before.
+        // An empty purge is answered after the appends that its client has sent before. It may delete the files of an empty stream.
+        stream.bridge.store().await;
         stream.purge(Purge::all_through(0), Erase::Later).await?;
     }
     Ok(through.min(stream.stored.borrow().last))
