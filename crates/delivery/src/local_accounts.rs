@@ -1,7 +1,7 @@
 //! Finds the account that owns a connection from this host.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
-use crate::socket_ends::{SocketEnds, tcp_owner};
+use crate::socket_ends::tcp_owner;
 
 const ROOT: u32 = 0;
 /// The kernel gives this uid to every account that the node's user namespace does not map. It is also that of `nobody`.
@@ -47,9 +47,13 @@ impl Lookup {
 }
 
 /// The account of a client, if the policy depends on it. Ask before anything is read: a closed connection has no owner.
-pub fn account_of(access: &Access, stream: &TcpStream) -> impl Future<Output = Option<Arc<LocalAccount>>> + use<> {
-    let ends = access.knows_accounts().then(|| SocketEnds::of_tcp(stream));
-    let uid = ends.flatten().and_then(|ends| ends.client_uid()).filter(is_real);
+pub fn account_of(
+    access: &Access,
+    stream: &TcpStream,
+    client: SocketAddr,
+) -> impl Future<Output = Option<Arc<LocalAccount>>> + use<> {
+    let own = access.knows_accounts().then(|| stream.local_addr().ok());
+    let uid = own.flatten().and_then(|own| tcp_owner(client, own)).filter(is_real);
     async move {
         Some(match uid? {
             uid if uid == ROOT || uid == *OWN_UID => Arc::new(LocalAccount::administrator(uid)),

@@ -63,14 +63,6 @@ impl SocketEnds {
         Some(Self::Unix { own_inode })
     }
 
-    /// The account that has opened a TCP connection. `None` unless a program on this host still has it open.
-    pub(crate) fn client_uid(&self) -> Option<u32> {
-        match *self {
-            Self::Tcp { own, client } => tcp_owner(client, own),
-            Self::Unix { .. } => None,
-        }
-    }
-
     /// Bytes that were written, and that the client is not known to have taken. `None` on other systems, and where a sandbox
     /// forbids the question.
     pub(crate) fn untaken(&self) -> Option<usize> {
@@ -95,7 +87,7 @@ fn tcp_queue(local: SocketAddr, remote: SocketAddr, queue: usize) -> Option<u32>
     number_at(&tcp_socket(local, remote)?, queue)
 }
 
-/// The uid of the TCP socket with these addresses.
+/// The uid of the TCP socket with these addresses. `None` unless a program on this host still has it open.
 pub(crate) fn tcp_owner(local: SocketAddr, remote: SocketAddr) -> Option<u32> {
     let socket = tcp_socket(local, remote)?;
     // A socket that its program has closed has no inode, and seems to belong to root. The node can still read its request.
@@ -228,13 +220,13 @@ mod tests {
     async fn a_connection_has_an_owner_until_it_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (mut own, _) = listener.accept().await.unwrap();
-        let ends = SocketEnds::of_tcp(&own).unwrap();
+        let (mut own, of_client) = listener.accept().await.unwrap();
+        let owner = || tcp_owner(of_client, listener.local_addr().unwrap());
         client.write_all(b"request").await.unwrap();
         client.shutdown().await.unwrap();
-        assert_eq!(ends.client_uid(), Some(rustix::process::geteuid().as_raw()));
+        assert_eq!(owner(), Some(rustix::process::geteuid().as_raw()));
         drop(client);
         assert_eq!(own.read(&mut [0; 16]).await.unwrap(), 7);
-        assert_eq!(ends.client_uid(), None);
+        assert_eq!(owner(), None);
     }
 }

@@ -243,7 +243,7 @@ impl AcceptedConnection {
             .mul_f64((self.id.wrapping_mul(0x9E37_79B9) % 1000) as f64 / 1000.0);
         let tls = settings.tls.as_ref().map(|tls| tls.borrow().clone());
         let tls_required = settings.tls_required;
-        let account = account_of(&self.server.access, &stream).await;
+        let account = account_of(&self.server.access, &stream, self.peer).await;
         let Some(mut client) = Client::new(self.server, self.id, self.peer, account) else {
             return;
         };

@@ -5,6 +5,28 @@ use bellwether_tests::{Answer, Lab};
 use serde_json::{Value, json};
 
 #[tokio::test]
+async fn only_a_first_attempt_is_published_without_asking_other_nodes() {
+    let lab = Lab::default();
+    let [a, b] = lab.two().await;
+    let publish = async |node: &bellwether_tests::Process, key: &str, is_first: bool| {
+        let line =
+            format!(r#"{{"instance":"events","topic":"t","payload":1,"idempotency_key":"{key}","first":{is_first}}}"#);
+        let answers = node
+            .client()
+            .await
+            .post("/v1/publish", "application/x-ndjson", line)
+            .await;
+        let answer: Value = serde_json::from_str(answers.body.lines().next().unwrap()).unwrap();
+        (answer["id"].as_str().unwrap().to_owned(), answer["duplicate"] == true)
+    };
+    for (key, is_first) in [("asked", false), ("spared", true)] {
+        let (id, _) = publish(&b, key, true).await;
+        let (again, is_duplicate) = publish(&a, key, is_first).await;
+        assert_eq!((again == id, is_duplicate), (!is_first, !is_first), "{key}");
+    }
+}
+
+#[tokio::test]
 async fn a_confirmed_publish_reports_which_peers_hold_the_message() {
     let lab = Lab::default();
     let [a, b, c] = lab.three().await;

@@ -46,8 +46,9 @@ pub(crate) fn serve(
     is_extra: bool,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> {
-    let span = tracing::error_span!("client", peer = client.origin());
-    let serving = serve_client(client, api, idle, is_extra, stop).instrument(span);
+    let address = client.origin();
+    let span = tracing::error_span!("client", peer = address);
+    let serving = serve_client(client, address, api, idle, is_extra, stop).instrument(span);
     async move {
         match is_extra {
             false => serving.await,
@@ -58,12 +59,12 @@ pub(crate) fn serve(
 
 async fn serve_client(
     client: AcceptedConnection,
+    address: String,
     api: Api,
     idle: Arc<IdleConnections>,
     is_extra: bool,
     stop: CancellationToken,
 ) {
-    let address = client.origin();
     let account = client.account(&api.access).await;
     let opened = tokio::select! {
         // Boxed, since a handshake of TLS is larger than all that follows.

@@ -146,7 +146,7 @@ impl AcceptedConnection {
     /// The account of a client whose rights depend on it.
     pub(crate) async fn account(&self, access: &Access) -> Option<Arc<LocalAccount>> {
         match self {
-            Self::Tcp(stream, ..) => account_of(access, stream).await,
+            Self::Tcp(stream, peer, _) => account_of(access, stream, *peer).await,
             Self::Team(..) | Self::Unix(_) => None,
         }
     }

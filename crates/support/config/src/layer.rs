@@ -292,9 +292,9 @@ layer! {
         unset: "a fifth of the memory, at most 200 MiB",
     };
 
-    /// Without a table [access]: further accounts of this host that may do everything, by name or uid, such as "deploy" or
-    /// "1000"; "*" means all. Root, the node's account and the groups sudo and wheel always may. Others may not read logs,
-    /// delete, silence or control.
+    /// Without a table [access]: further accounts of this host that may do everything, by name or uid, such as "deploy"
+    /// or "1000"; "*" means all. Root, the node's account and the groups sudo and wheel always may. Others may not read
+    /// logs, delete, silence or control.
     trusted_accounts: Vec<String> = [] => trusted_accounts {};
 }
 

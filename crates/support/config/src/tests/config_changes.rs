@@ -57,7 +57,7 @@ fn everything_else() -> Config {
          insecure_doors = true\nhttp_hosts = [\"h\"]\nhttp_origins = [\"http://h\"]\nseeds = [\"b:1\"]\ndata_dir = '/d \"a\"\\b'\ngossip_interval_ms = 300\n\
          drain_timeout_ms = 1\ncopy_timeout_ms = 1\nlog = \"debug\"\nstream_votes = false\nephemeral = true\ndomain = \"d\"\nnats_own_subjects = true\nclient_threads = 2\n\
          team_url = 'https://t:1'\nteam_certificate = 'tc'\nteam_key = 'tk'\n\
-         history_bytes = 0\nclient_memory_bytes = 4194304\ncarry = true\nendpoint_networks = [\"public\"]\n\
+         history_bytes = 0\nclient_memory_bytes = 4194304\ncarry = true\ntrusted_accounts = ['t']\nendpoint_networks = [\"public\"]\n\
          [[endpoints]]\nname = \"a\"\nkind = \"pagerduty\"\n\
          [[thresholds]]\nid = 'a\"b'\nmetric_name = \"m\"\ncomponent = \"c\"\nkind = \"max\"\nwarning = 0.1\n\
          critical = 1e300\nhysteresis = 0.3333333333333333\n\
