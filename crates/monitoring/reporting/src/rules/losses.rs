@@ -17,6 +17,9 @@ const TOGETHER_WITHIN: Duration = Duration::from_secs(5);
 /// A cut takes members one by one. So losses are judged when no member has gone or come back for this long, or for
 /// the second time if members are suspect.
 const SETTLED_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
+/// A heartbeat from before a cut may arrive late, by way of another member, and make a suspect alive again for some seconds. If the
+/// side depends on such members, losses are judged only after this time.
+const REVIVED_FOR: Duration = Duration::from_secs(6);
 /// Losses are judged after this time in any case.
 const MAX_UNJUDGED: Duration = Duration::from_secs(15);
 /// When a cut ends, members come back one by one. Members that have not within this time of the last are really down.
@@ -44,7 +47,9 @@ pub enum Verdict {
 #[derive(Debug, Default)]
 pub struct Losses {
     up: Epochs,
-    has_suspects: bool,
+    suspects: BTreeSet<NodeId>,
+    /// The members that are up, and when each has last turned from suspect to alive, if that was lately.
+    revived: BTreeMap<NodeId, Duration>,
     /// The members that were lost by the latest cause, and are still down.
     lost: Epochs,
     lost_at: Duration,
@@ -58,7 +63,7 @@ impl Losses {
     /// Takes the lasting members; call it at each change.
     pub fn on_members(&mut self, view: &[ObservedMember], now: Duration) {
         let before = std::mem::replace(&mut self.up, up(view));
-        self.has_suspects = view.iter().any(|member| member.state == Liveness::Suspect);
+        self.follow_suspects(view, now);
         let down = view.iter().filter(|member| member.state == Liveness::Down);
         let down: Epochs = down.map(|member| (member.node.clone(), member.epoch)).collect();
         self.together.retain(|node| down.contains_key(node));
@@ -77,6 +82,14 @@ impl Losses {
         }
     }
 
+    fn follow_suspects(&mut self, view: &[ObservedMember], now: Duration) {
+        let suspects = view.iter().filter(|member| member.state == Liveness::Suspect);
+        let before = std::mem::replace(&mut self.suspects, suspects.map(|member| member.node.clone()).collect());
+        let revived = before.difference(&self.suspects);
+        self.revived.extend(revived.map(|node| (node.clone(), now)));
+        (self.revived).retain(|node, at| self.up.contains_key(node) && now < *at + REVIVED_FOR);
+    }
+
     /// Begins the wait for the verdict again, because this node doubts itself.
     pub fn start_over(&mut self, now: Duration) {
         self.unjudged = self.unjudged.map(|_| (now, now));
@@ -85,12 +98,16 @@ impl Losses {
     /// When the next verdict is due. No failure is to be announced before.
     pub fn verdict_at(&self) -> Option<Duration> {
         let (first_at, changed_at) = self.unjudged?;
-        let wait = if self.has_suspects {
-            SETTLED_AFTER.1
-        } else {
+        let wait = if self.suspects.is_empty() {
             SETTLED_AFTER.0
+        } else {
+            SETTLED_AFTER.1
         };
-        Some((changed_at + wait).min(first_at + MAX_UNJUDGED))
+        let is_smaller_without = |members: usize| self.up.len() - members < self.lost.len() + members;
+        let decides_side = is_smaller_without(self.revived.len()) && !is_smaller_without(0);
+        let revived_at = self.revived.values().max().filter(|_| decides_side);
+        let proven_at = revived_at.map_or(Duration::ZERO, |at| *at + REVIVED_FOR);
+        Some((changed_at + wait).max(proven_at).min(first_at + MAX_UNJUDGED))
     }
 
     /// Returns the verdict if it is due.
@@ -254,6 +271,14 @@ mod tests {
         ] {
             assert_eq!(verdicts(views), expected, "{views}");
         }
+    }
+
+    #[test]
+    fn the_verdict_waits_for_a_revived_suspect_only_if_the_side_depends_on_it() {
+        let late_heartbeat = "...... ..???? ..!!!. ..!!!. ..!!!. ..!!!? ..!!!!";
+        assert_eq!(verdicts(late_heartbeat), "7: misses 4");
+        assert_eq!(verdicts("...... ..???? ..!!!."), "8: single");
+        assert_eq!(verdicts("...... ....?? ....!."), "3: single");
     }
 
     #[test]
