@@ -13,6 +13,7 @@ pub mod clock;
 pub mod deadline;
 pub mod embedded;
 pub mod environment;
+pub mod fake_socket;
 pub mod json;
 mod lab;
 mod lines;

@@ -9,14 +9,16 @@ use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Instance, MessageId,
 use futures_util::{StreamExt, TryStreamExt, future};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::gate::{Gate, UnderWay};
 use crate::inbox::Inbox;
 use crate::message::{AS_BYTES, AS_TEXT, FAILED_EVENT, Parse, REPORT_FAILURE, as_json};
-use crate::{Adapter, Error, MemberList, Message, Subscription, WatchedMember};
+use crate::subscription::Parsed;
+use crate::{Adapter, Cursor, Error, Failures, MemberList, Message, Sender, Subscription, Wanted, WatchedMember};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+const CLOSED: &str = "the bus is closed";
 
 /// Publishes and subscribes on all nodes of a mesh, in the instance `events` unless another is [chosen](Self::on).
 ///
@@ -27,14 +29,16 @@ pub struct Bus {
     instance: Instance,
     queue: Option<Arc<str>>,
     timeout: Duration,
+    after: Option<Cursor>,
+    tells_of_absences: bool,
 }
 
 struct Shared {
     adapter: Box<dyn Adapter>,
     inbox: Inbox,
-    is_closed: watch::Sender<bool>,
-    /// Each publish that is under way has a receiver.
-    publishes: watch::Sender<()>,
+    gate: Gate,
+    /// Those of senders that were dropped before they had reported them.
+    failures: Arc<Failures>,
 }
 
 impl Bus {
@@ -44,12 +48,14 @@ impl Bus {
             shared: Arc::new(Shared {
                 adapter: Box::new(adapter),
                 inbox: Inbox::default(),
-                is_closed: watch::Sender::new(false),
-                publishes: watch::Sender::new(()),
+                gate: Gate::default(),
+                failures: Arc::default(),
             }),
             instance: Instance::Events,
             queue: None,
             timeout: DEFAULT_TIMEOUT,
+            after: None,
+            tells_of_absences: false,
         }
     }
 
@@ -104,6 +110,23 @@ impl Bus {
     /// ```
     pub async fn publish_draft(&self, draft: Draft) -> Result<MessageId, Error> {
         self.send(self.instance, draft).await
+    }
+
+    /// A sender for many messages. It does not wait for the answer to each, and so is many times faster than a loop of publishes.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut out = bus.sender();
+    /// for number in 0..1_000_000 {
+    ///     out.send("orders:new", &number).await?;
+    /// }
+    /// out.flush().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn sender(&self) -> Sender {
+        let failures = Arc::new(Failures::of_sender(self.shared.failures.clone()));
+        Sender::new(self.clone(), self.shared.adapter.flow(failures.clone()), failures)
     }
 
     /// Subscribes to a pattern such as `orders:*`, and parses each payload as JSON. Once it returns, each later message is
@@ -242,7 +265,7 @@ impl Bus {
             list.members.retain(has_all);
             future::ok(follower.on_list(list))
         });
-        Ok(Subscription::new(news, self))
+        Ok(Subscription::new(news.boxed(), self))
     }
 
     /// This bus in another instance.
@@ -274,6 +297,46 @@ impl Bus {
         Self { queue, ..self.clone() }
     }
 
+    /// This bus, with subscriptions that go on after the [cursor](Subscription::cursor) of an earlier one with the same pattern, at any
+    /// node of the mesh. Messages that the nodes no longer keep are reported as a gap. A queue group cannot resume.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let cursor = std::fs::read_to_string("orders.cursor")?.parse()?;
+    /// let mut orders = bus.after(cursor).subscribe::<u32>("orders:*").await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn after(&self, cursor: Cursor) -> Self {
+        let after = Some(cursor);
+        Self { after, ..self.clone() }
+    }
+
+    /// This bus, with subscriptions that say when nodes are [away](Error::Away), and when [all are back](Error::AllBack). A cache
+    /// needs that.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut changes = bus.with_absences().subscribe_text("prices:changed").await?;
+    /// while let Some(item) = changes.next().await {
+    ///     match item {
+    ///         Err(Error::Away { .. }) => println!("the cache may be stale"),
+    ///         Err(Error::AllBack) => println!("the cache is catching up"),
+    ///         other => println!("{other:?}"),
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn with_absences(&self) -> Self {
+        Self {
+            tells_of_absences: true,
+            ..self.clone()
+        }
+    }
+
     /// This bus with another time limit for requests. Default: 5 s.
     ///
     /// ```no_run
@@ -289,8 +352,9 @@ impl Bus {
         Self { timeout, ..bus }
     }
 
-    /// Delivers what this bus and its clones have published, and ends their subscriptions and requests. **It shuts an embedded
-    /// node down.** The node of a client goes on, and delivers the rest. Call it before the program exits.
+    /// Delivers what this bus and its clones have published or sent, and ends their subscriptions and requests. **It shuts an
+    /// embedded node down.** The node of a client goes on, and delivers the rest. Call it before the program exits. It reports the
+    /// failures of [senders](Self::sender) that were dropped.
     ///
     /// ```no_run
     /// # use bellwether_bus::*;
@@ -300,19 +364,24 @@ impl Bus {
     /// # Ok(()) }
     /// ```
     pub async fn close(&self) -> Result<(), Error> {
-        self.shared.is_closed.send_replace(true);
-        self.shared.publishes.closed().await;
-        self.shared.adapter.close().await
+        self.shared.gate.close().await;
+        let closed = self.shared.adapter.close().await;
+        self.shared.failures.report().and(closed)
     }
 
-    /// Every message of a bus is published here.
+    /// Publishes a message, and waits for its answer.
     pub(crate) async fn send(&self, instance: Instance, draft: Draft) -> Result<MessageId, Error> {
+        let _under_way = self.admit(instance, &draft)?;
+        self.shared.adapter.publish(instance, draft).await
+    }
+
+    /// Every message of a bus passes here. `close` waits until the result is dropped.
+    pub(crate) fn admit(&self, instance: Instance, draft: &Draft) -> Result<UnderWay<'_>, Error> {
         if draft.topic.is_reserved_in(instance) {
             return Err(Error::failed(Topic::RESERVED));
         }
-        // Before the check for a close, so that `close` either waits for this publish or prevents it.
-        let _under_way = self.shared.publishes.subscribe();
-        self.adapter()?.publish(instance, draft).await
+        draft.check(usize::MAX)?;
+        self.shared.gate.enter().ok_or_else(|| Error::failed(CLOSED))
     }
 
     async fn subscribe_as<T: 'static>(&self, text: &str, parse: Parse<T>) -> Messages<T> {
@@ -321,10 +390,21 @@ impl Bus {
             Some(name) => (pattern.in_queue(name)).map_err(|err| Error::invalid("queue group", name, err))?,
             None => pattern,
         };
-        let items = self.adapter()?.subscribe(self.instance, pattern, false).await?;
+        if self.is_in_queue() && self.after.is_some() {
+            return Err(Error::failed(
+                "a queue group cannot resume after a cursor: it receives only new messages",
+            ));
+        }
+        let wanted = Wanted {
+            instance: self.instance,
+            pattern,
+            after: self.after.clone(),
+            at_once: false,
+            tells_of_absences: self.tells_of_absences,
+        };
+        let received = self.adapter()?.subscribe(wanted).await?;
         let bus = self.clone();
-        let messages = items.map(move |item| Message::parse(item?, &bus, parse));
-        Ok(Subscription::new(messages, self))
+        Ok(Subscription::new(Parsed { received, parse, bus }, self))
     }
 
     async fn ask<T>(&self, mut request: Draft, parse: Parse<T>) -> Result<Message<T>, Error> {
@@ -334,7 +414,7 @@ impl Bus {
             .replace(REPORT_FAILURE, "deliberate")
             .map_err(Error::failed)?;
         let asking = async {
-            let mut waiting = self.shared.inbox.expect(self.adapter()?, self.closed()).await?;
+            let mut waiting = self.shared.inbox.expect(self.adapter()?, || self.closed()).await?;
             self.send(self.instance, request.reply_to(waiting.address())).await?;
             waiting.reply().await
         };
@@ -349,16 +429,27 @@ impl Bus {
     }
 
     fn adapter(&self) -> Result<&dyn Adapter, Error> {
-        match *self.shared.is_closed.borrow() {
-            true => Err(Error::failed("the bus is closed")),
+        match self.is_closed() {
+            true => Err(Error::failed(CLOSED)),
             false => Ok(&*self.shared.adapter),
         }
     }
 
     /// Waits until the bus is closed, or all its handles are dropped.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut is_closed = self.shared.is_closed.subscribe();
-        async move { drop(is_closed.wait_for(|is_closed| *is_closed).await) }
+        self.shared.gate.closed()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.shared.gate.is_closed()
+    }
+
+    pub(crate) fn instance(&self) -> Instance {
+        self.instance
+    }
+
+    pub(crate) fn is_in_queue(&self) -> bool {
+        self.queue.is_some()
     }
 }
 
@@ -371,6 +462,9 @@ impl fmt::Debug for Bus {
 }
 
 fn draft(text: &str) -> Result<Draft, Error> {
-    let topic = Topic::new(text).map_err(|err| Error::invalid("topic", text, err))?;
-    Ok(Draft::new(topic, DEFAULT_EVENT))
+    Ok(Draft::new(topic(text)?, DEFAULT_EVENT))
+}
+
+pub(crate) fn topic(text: &str) -> Result<Topic, Error> {
+    Topic::new(text).map_err(|err| Error::invalid("topic", text, err))
 }

@@ -37,6 +37,17 @@ pub enum Error {
         /// The responder's own words.
         reason: String,
     },
+    /// Messages of a [`Sender`](crate::Sender) have failed since its last error. Its other messages go on, also that of the call
+    /// which has returned this.
+    #[error("earlier messages have failed ({refused} refused, {uncertain} uncertain); the first: {first}")]
+    NotSent {
+        /// The number of those that are certainly not published.
+        refused: u64,
+        /// The number of those that may or may not be published.
+        uncertain: u64,
+        /// Why the first of them has failed.
+        first: Box<Self>,
+    },
     /// Messages that the subscription will not get.
     #[error("{}{} messages of {} are missing: {}", if .0.exact { "" } else { "up to " }, .0.count, .0.node, .0.cause)]
     Gap(Gap),
@@ -46,6 +57,18 @@ pub enum Error {
     /// The subscription was interrupted and could not resume, so the messages in between may be missing.
     #[error("the subscription could not resume, so messages may be missing")]
     NotResumed,
+    /// Only [on request](crate::Bus::with_absences): silence does not mean that nothing happens. What is published meanwhile follows
+    /// later, or is reported as lost.
+    #[error("{}", away(nodes, *is_cut_off))]
+    Away {
+        /// Up to 64 of the nodes from which nothing arrives.
+        nodes: Vec<NodeId>,
+        /// Whether the program's own node is away, or reaches no other.
+        is_cut_off: bool,
+    },
+    /// After [`Away`](Self::Away): the messages of all nodes arrive again.
+    #[error("all nodes are back")]
+    AllBack,
     /// The payload of a message or a reply does not fit the type.
     #[error("cannot parse the payload of {} on {}: {cause}", message.id, message.topic)]
     Unparsed {
@@ -58,10 +81,24 @@ pub enum Error {
 
 impl Error {
     /// Whether the message of a failed publish, request or reply may be published all the same.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) {
+    /// match bus.publish("orders:new", &7).await {
+    ///     Err(err) if !err.may_be_published() => println!("it is safe to try again: {err}"),
+    ///     outcome => println!("{outcome:?}"),
+    /// }
+    /// # }
+    /// ```
     pub fn may_be_published(&self) -> bool {
         matches!(
             self,
-            Self::Uncertain(_) | Self::TimedOut { .. } | Self::ResponderFailed { .. } | Self::Unparsed { .. }
+            Self::Uncertain(_)
+                | Self::TimedOut { .. }
+                | Self::ResponderFailed { .. }
+                | Self::Unparsed { .. }
+                | Self::NotSent { .. }
         )
     }
 
@@ -70,8 +107,22 @@ impl Error {
         Self::Failed(cause.into())
     }
 
+    pub(crate) fn not_json(err: serde_json::Error) -> Self {
+        let words = err.to_string().into();
+        DraftError::NotJson { words }.into()
+    }
+
     pub(crate) fn invalid(what: &str, text: &str, err: TopicError) -> Self {
         Self::failed(format!("`{}` is not a valid {what}: {err}", excerpt(text)))
+    }
+}
+
+fn away(nodes: &[NodeId], is_cut_off: bool) -> String {
+    let names = Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", ");
+    match is_cut_off {
+        true if nodes.is_empty() => "the program's node is away".to_owned(),
+        true => format!("the program's node reaches no other; nothing arrives from {names}"),
+        false => format!("nothing arrives from {names}"),
     }
 }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Instance, Pattern};
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::{Adapter, Error, Received};
+use crate::{Adapter, Error, Received, Wanted};
 
 /// Opens its subscription for the first request, and again after the subscription has ended.
 pub(crate) struct Inbox {
@@ -41,22 +41,13 @@ impl Default for Inbox {
 
 impl Inbox {
     /// Makes a place for one reply. A new subscription lasts until `closed` is ready.
-    pub(crate) async fn expect(
+    pub(crate) async fn expect<Closed: Future<Output = ()> + Send + 'static>(
         &self,
         adapter: &dyn Adapter,
-        closed: impl Future<Output = ()> + Send + 'static,
+        closed: impl FnOnce() -> Closed,
     ) -> Result<Waiting<'_>, Error> {
-        let _turn = self.opening.acquire().await;
         if self.open.lock().is_none() {
-            let name = format!("_inbox:{:032x}", rand::random::<u128>());
-            let pattern = Pattern::new(&format!("{name}:*")).map_err(Error::failed)?;
-            let replies = adapter.subscribe(Instance::Events, pattern, true).await?;
-            let requests = HashMap::new();
-            *self.open.lock() = Some(Open { name, requests });
-            tokio::spawn(hand_out(
-                replies.take_until(Box::pin(closed)),
-                Serving(self.open.clone()),
-            ));
+            Box::pin(self.subscribe(adapter, closed())).await?;
         }
         let mut open = self.open.lock();
         let open = open.as_mut().ok_or_else(|| Error::failed(ENDED))?;
@@ -64,6 +55,31 @@ impl Inbox {
         let ((sender, reply), inbox) = (oneshot::channel(), self);
         open.requests.insert(topic.clone(), sender);
         Ok(Waiting { inbox, topic, reply })
+    }
+
+    async fn subscribe(
+        &self,
+        adapter: &dyn Adapter,
+        closed: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), Error> {
+        let _turn = self.opening.acquire().await;
+        if self.open.lock().is_some() {
+            return Ok(());
+        }
+        let name = format!("_inbox:{:032x}", rand::random::<u128>());
+        let wanted = Wanted {
+            instance: Instance::Events,
+            pattern: Pattern::new(&format!("{name}:*")).map_err(Error::failed)?,
+            after: None,
+            at_once: true,
+            tells_of_absences: false,
+        };
+        let mut replies = adapter.subscribe(wanted).await?;
+        let replies = stream::poll_fn(move |context| replies.poll_next(context)).take_until(Box::pin(closed));
+        let requests = HashMap::new();
+        *self.open.lock() = Some(Open { name, requests });
+        tokio::spawn(hand_out(replies, Serving(self.open.clone())));
+        Ok(())
     }
 }
 

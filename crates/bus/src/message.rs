@@ -16,7 +16,7 @@ const INBOXES: [&str; 2] = ["_inbox:", "$nats:_INBOX:"];
 pub const REPORT_FAILURE: &str = "Report-Failure";
 /// Event tag of the reply that tells of a failure. Its payload is the reason.
 pub const FAILED_EVENT: &str = "reply_failed";
-const REPLY_EVENT: &str = "reply";
+pub(crate) const REPLY_EVENT: &str = "reply";
 
 /// Takes or reads a payload. After an error, the payload is still there.
 pub(crate) type Parse<T> = fn(&mut Vec<u8>) -> Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -50,6 +50,15 @@ pub struct Message<T> {
 
 impl<T> Message<T> {
     /// Whether its publisher waits for a reply.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(message: Message<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// if message.is_request() {
+    ///     message.reply_text("done").await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn is_request(&self) -> bool {
         self.reply_to.is_some()
     }
@@ -64,7 +73,7 @@ impl<T> Message<T> {
     /// # Ok(()) }
     /// ```
     pub async fn reply(&self, value: &(impl Serialize + ?Sized)) -> Result<(), Error> {
-        let json = serde_json::to_vec(value).map_err(Error::failed)?;
+        let json = serde_json::to_vec(value).map_err(Error::not_json)?;
         self.reply_with(REPLY_EVENT, ContentType::Json, json).await
     }
 
@@ -115,8 +124,24 @@ impl<T> Message<T> {
     }
 
     async fn reply_with(&self, event: &'static str, content_type: ContentType, payload: Vec<u8>) -> Result<(), Error> {
-        let Some((address, bus)) = &self.reply_to else {
-            return Ok(());
+        match self
+            .reply_draft(event, content_type, payload)?
+            .zip(self.reply_to.as_ref())
+        {
+            Some((reply, (_, bus))) => bus.send(Instance::Events, reply).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// The reply, which belongs into `events`. `None` if the message is no request.
+    pub(crate) fn reply_draft(
+        &self,
+        event: &'static str,
+        content_type: ContentType,
+        payload: Vec<u8>,
+    ) -> Result<Option<Draft>, Error> {
+        let Some((address, _)) = &self.reply_to else {
+            return Ok(None);
         };
         let topic = (address.strip_prefix("events/"))
             .filter(|topic| INBOXES.iter().any(|inbox| topic.starts_with(inbox)))
@@ -124,8 +149,7 @@ impl<T> Message<T> {
         let refusal = || format!("the reply address {address:?} is no inbox, such as \"events/_inbox:NAME\"");
         let mut reply = Draft::new(topic.ok_or_else(|| Error::failed(refusal()))?, event);
         (reply.correlation_id, reply.causation_id) = (self.correlation_id.clone(), Some(self.id.to_string()));
-        let reply = reply.payload(content_type, payload);
-        bus.send(Instance::Events, reply).await.map(drop)
+        Ok(Some(reply.payload(content_type, payload)))
     }
 
     pub(crate) fn parse(mut received: Received, bus: &Bus, parse: Parse<T>) -> Result<Self, Error> {
@@ -160,5 +184,11 @@ pub(crate) fn as_json<T: DeserializeOwned>() -> Parse<T> {
     |bytes| Ok(serde_json::from_slice(bytes)?)
 }
 
-pub(crate) const AS_TEXT: Parse<String> = |bytes| Ok(std::str::from_utf8(bytes)?.to_owned());
+pub(crate) const AS_TEXT: Parse<String> = |bytes| {
+    String::from_utf8(std::mem::take(bytes)).map_err(|err| {
+        let cause = err.utf8_error();
+        *bytes = err.into_bytes();
+        cause.into()
+    })
+};
 pub(crate) const AS_BYTES: Parse<Vec<u8>> = |bytes| Ok(std::mem::take(bytes));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bellwether_message::Confirm;
+use bellwether_message::socket::RunOptions;
 
 use crate::query::Query;
 
@@ -68,6 +69,17 @@ impl Assurance {
         query.add_given("confirm", self.confirm.map(|confirm| confirm.to_string()).as_deref());
         query.add_given("confirm_within", self.within.map(seconds).as_deref());
         query.add_given("ttl", self.ttl.map(seconds).as_deref());
+    }
+
+    /// The same options for a run of messages on a socket.
+    pub(crate) fn run_options(&self, slows_down: bool) -> RunOptions {
+        RunOptions {
+            wait: self.wait.map(whole_seconds),
+            confirm: self.confirm,
+            confirm_within: self.within.map(whole_seconds),
+            ttl: self.ttl.map(whole_seconds),
+            slows_down,
+        }
     }
 
     /// How much longer than usual the node may take to answer.

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::backoff::Backoff;
 use crate::client::Client;
-use crate::error::{CallError, NO_ROOM, STOPPING, UNAUTHENTICATED};
+use crate::error::{CallError, STOPPING};
 use crate::publish::PublishError;
 use crate::query::Query;
 
@@ -49,7 +49,7 @@ pub(crate) struct Attempts<'a> {
     /// Why the message is not published, as far as that is known: the error of the first attempt with an unknown
     /// outcome, or else of the last one.
     failed: Option<PublishError>,
-    /// How long the node was away since the last progress.
+    /// How long the node was away.
     away: Duration,
     must_pause: bool,
     backoff: Backoff,
@@ -87,23 +87,17 @@ impl<'a> Attempts<'a> {
         self.failed.is_none()
     }
 
-    /// Called when the node has answered a part of the request: the time for further attempts begins again.
-    pub(crate) fn on_progress(&mut self) {
-        (self.away, self.must_pause, self.backoff) = Default::default();
-    }
-
     /// Called after a failed attempt. If it makes sense to send the request again, waits until the node can be reached.
     ///
     /// # Errors
     /// The outcome, if no further attempt makes sense or the node does not come back in time.
     pub(crate) async fn next(&mut self, err: PublishError) -> Result<(), PublishError> {
-        let is_cut_short = is_cut_short(&err);
         let (may_succeed, failed) = match self.failed.take() {
             None => (is_interruption(&err), err),
             Some(unknown @ PublishError::Ambiguous { .. }) => (may_succeed_next(&err), unknown),
             Some(_) => (may_succeed_next(&err), err),
         };
-        if !may_succeed && !is_cut_short {
+        if !may_succeed {
             return Err(failed);
         }
         let since = Instant::now();
@@ -134,11 +128,6 @@ fn is_interruption(err: &PublishError) -> bool {
         Some(err) => err.reason() == Some(STOPPING),
         None => false,
     }
-}
-
-/// Whether the node has ended a batch early, because the token has expired meanwhile or memory was short.
-fn is_cut_short(err: &PublishError) -> bool {
-    matches!(err, PublishError::Ambiguous { source } if matches!(source.reason(), Some(UNAUTHENTICATED | NO_ROOM)))
 }
 
 /// Whether a further attempt may succeed: the node is restarting, or the connection was lost again. Not after a

@@ -3,52 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use bellwether_bus::{Cursor, CursorError};
+use bellwether_message::socket::CURSOR_SEPARATOR;
 use bellwether_message::{MessageId, MessageIdError, Timestamp, TimestampError};
-use bytes::Bytes;
-
-/// A resume token: the position of a subscription, to be stored and passed back unchanged.
-///
-/// Printable ASCII, some bytes for each node and instance. It covers everything up to and including the last
-/// item that [`Subscription`](crate::Subscription) has returned; see
-/// [`Subscription::cursor`](crate::Subscription::cursor).
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Cursor(Bytes);
-
-/// Longest resume token, in bytes. A token for ten instances on 256 nodes is shorter.
-const MAX_CURSOR_BYTES: usize = 256 * 1024;
-
-impl Cursor {
-    /// A resume token from a stream; `None` if it could not be sent back.
-    pub(crate) fn new(token: Bytes) -> Option<Self> {
-        let is_valid = !token.is_empty() && token.len() <= MAX_CURSOR_BYTES && token.iter().all(u8::is_ascii_graphic);
-        is_valid.then_some(Self(token))
-    }
-
-    /// The text to store.
-    pub fn as_str(&self) -> &str {
-        // It was checked to be ASCII.
-        std::str::from_utf8(&self.0).unwrap_or_default()
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-impl FromStr for Cursor {
-    type Err = CursorError;
-
-    fn from_str(text: &str) -> Result<Self, CursorError> {
-        Self::new(Bytes::copy_from_slice(text.as_bytes())).ok_or(CursorError)
-    }
-}
-
-/// The text is not a resume token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a resume token is one word of printable ASCII; pass it exactly as it was received")]
-pub struct CursorError;
 
 /// Where a subscription begins: with new messages, or with messages that the nodes have retained.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -96,7 +53,7 @@ impl FromStr for Beginning {
                 count.map(Self::Last).ok_or(BeginningError::Last)
             }
             Some(("time", time)) => Ok(Self::Time(time.parse()?)),
-            Some(("id", id)) if id.contains('/') => Ok(Self::After(id.parse()?)),
+            Some(("id", id)) if id.contains('/') && !id.contains(CURSOR_SEPARATOR) => Ok(Self::After(id.parse()?)),
             Some(("id", cursor)) => Ok(Self::Cursor(cursor.parse()?)),
             _ => Err(BeginningError::Unknown),
         }

@@ -1,17 +1,30 @@
-//! The [`Bus`] of a client.
+//! The [`Bus`] of a client. All that it does goes by one [socket](crate::socket).
 
-use bellwether_bus::{Adapter, Bus, Error, MemberList, Opening, Received};
-use bellwether_message::{Draft, Instance, MessageId, Pattern};
-use futures_util::future::{self, BoxFuture};
+mod reader;
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, MemberList, Received, Wanted};
+use bellwether_message::{Draft, Instance, MessageId};
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use tokio::time::{Instant, sleep};
 
-use crate::backoff::Backoff;
+use self::reader::Reader;
+use crate::lasting_stream::{Change, Dialing, LastingStream};
+use crate::outbox::Flow;
 use crate::request::NO_RESPONDERS;
-use crate::{CallError, Client, Continuation, Delivery, Loss, PublishError};
+use crate::socket::{Channel, Event, Notice};
+use crate::{Assurance, CallError, Client, PublishError};
+
+/// Longest wait of a sender's message for subscribers that are behind. A node takes no longer one.
+const ROOM_WITHIN: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// A new [`Bus`] at the node of this client.
+    /// A new [`Bus`] at the node of this client. The buses of a client and its clones share one connection, a WebSocket. They need
+    /// a node of release 0.10.0 or later.
     pub fn bus(&self) -> Bus {
         Bus::new(OfClient(self.clone()))
     }
@@ -19,62 +32,30 @@ impl Client {
 
 struct OfClient(Client);
 
-impl OfClient {
-    /// A service outlives the restarts of its node. So a publish that finds no node waits, as long as one under way does.
-    async fn publish_when_there(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
-        let began = Instant::now();
-        let mut backoff = Backoff::default();
-        loop {
-            let published = self.0.publish(instance, draft).await;
-            let left = self.0.settings().options.repeat_within.saturating_sub(began.elapsed());
-            match published {
-                Err(PublishError::NotPublished {
-                    source: CallError::Unreachable { .. },
-                }) if !left.is_zero() => sleep(backoff.next_delay().min(left)).await,
-                published => return published,
-            }
-        }
-    }
-}
-
 impl Adapter for OfClient {
     fn publish(&self, instance: Instance, draft: Draft) -> BoxFuture<'_, Result<MessageId, Error>> {
         Box::pin(async move {
-            self.publish_when_there(instance, &draft)
-                .await
-                .map_err(|err| match err {
-                    _ if err.call().and_then(CallError::reason) == Some(NO_RESPONDERS) => Error::NoResponders,
-                    PublishError::Draft { .. } | PublishError::NotPublished { .. } => Error::failed(err),
-                    _ => Error::Uncertain(err.into()),
-                })
+            let published = self.0.publish_by_socket(instance, &draft).await;
+            Ok(published.map_err(bus_error)?.id)
         })
     }
 
-    fn subscribe(&self, instance: Instance, pattern: Pattern, at_once: bool) -> Opening<'_, Received> {
-        let is_queue = pattern.queue().is_some();
-        let mut subscribe = self.0.subscribe([(instance, pattern)]);
-        subscribe.waits_for_nodes = !at_once;
-        Box::pin(async move {
-            let deliveries = subscribe.open().await.map_err(Error::failed)?;
-            let items = deliveries.filter_map(move |delivery| {
-                future::ready(delivery.map_or_else(|err| Some(Err(Error::failed(err))), |it| item(it, is_queue)))
-            });
-            Ok(items.boxed())
-        })
+    fn flow(&self, failures: Arc<Failures>) -> Box<dyn bellwether_bus::Flow> {
+        let assurance = Assurance::default().wait(ROOM_WITHIN);
+        Box::new(Flow::of_sender(&self.0, &assurance, failures))
     }
 
-    fn watch_members(&self) -> Opening<'_, MemberList> {
+    fn subscribe(&self, wanted: Wanted) -> BoxFuture<'_, Result<Box<dyn Feed<Received>>, Error>> {
+        Box::pin(async move { Ok(Box::new(Reader::open(&self.0, wanted).await?) as _) })
+    }
+
+    fn watch_members(&self) -> BoxFuture<'_, Result<BoxStream<'static, Result<MemberList, Error>>, Error>> {
         Box::pin(async move {
-            let watch = self.0.watch_members(None, None).await.map_err(Error::failed)?;
-            let lists = stream::unfold(Some(watch), |watch| async move {
-                let mut watch = watch?;
-                match watch.next().await {
-                    Err(Loss::Call { source }) if !source.may_heal() => Some((Err(Error::failed(source)), None)),
-                    list => Some((
-                        Ok(list.unwrap_or_else(|_| MemberList::new(Vec::new(), true))),
-                        Some(watch),
-                    )),
-                }
+            let channel = Channel::watch_members(self.0.clone()).await.map_err(Error::failed)?;
+            let watch = (self.0.clone(), LastingStream::new(channel));
+            let lists = stream::unfold(watch, |(client, mut channel)| async move {
+                let list = next_list(&client, &mut channel).await?;
+                Some((list, (client, channel)))
             });
             Ok(lists.boxed())
         })
@@ -82,29 +63,51 @@ impl Adapter for OfClient {
 
     /// The node has each message whose publish has returned.
     fn close(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(future::ok(()))
+        Box::pin(async {
+            self.0.outbox().flush().await;
+            Ok(())
+        })
     }
 }
 
-/// `None` for a notice that means no loss.
-fn item(delivery: Delivery, is_queue: bool) -> Option<Result<Received, Error>> {
-    Some(Err(match delivery {
-        Delivery::Message(message) => {
-            let mut draft = Draft::new(message.topic, message.event).headers(message.headers);
-            (draft.reply_to, draft.correlation_id) = (message.reply_to, message.correlation_id);
-            (draft.originating_node, draft.payload) = (Some(message.originating_node), message.payload.into());
-            draft.content_type = message.content_type;
-            return Some(Ok(Received {
-                id: message.id,
-                timestamp: message.timestamp,
-                draft,
-            }));
+impl bellwether_bus::Flow for Flow {
+    fn try_send(&mut self, instance: Instance, draft: &Draft) -> bool {
+        Self::try_send(self, instance, draft)
+    }
+
+    fn send<'a>(&'a mut self, instance: Instance, draft: &'a Draft) -> BoxFuture<'a, ()> {
+        Box::pin(Self::send(self, instance, draft))
+    }
+
+    fn flush(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(Self::flush(self))
+    }
+}
+
+pub(crate) fn bus_error(err: PublishError) -> Error {
+    match err {
+        _ if err.call().and_then(CallError::reason) == Some(NO_RESPONDERS) => Error::NoResponders,
+        PublishError::Draft { .. } | PublishError::NotPublished { .. } => Error::failed(err),
+        _ => Error::Uncertain(err.into()),
+    }
+}
+
+/// While the node is away, the list is empty and cut off.
+async fn next_list(client: &Client, watch: &mut LastingStream<Channel>) -> Option<Result<MemberList, Error>> {
+    let dial = || -> Dialing<Channel> { Box::pin(Channel::watch_members(client.clone())) };
+    loop {
+        while let Some(event) = watch.open().and_then(Channel::received) {
+            if let Event::Notice(notice, _) = event
+                && let Notice::Members(list) = *notice
+            {
+                watch.on_progress();
+                return Some(Ok(list));
+            }
         }
-        // After a disconnection, the subscription resumes before the gap, or reports that it could not.
-        Delivery::Gap(gap) if !gap.is_disconnection() => Error::Gap(gap),
-        Delivery::EpochEnded(ended) if ended.tail_unknown => Error::TailUnknown(ended.node),
-        // The messages of a queue group are never replayed.
-        Delivery::Reconnected(again) if is_queue || again.how != Continuation::Resumed => Error::NotResumed,
-        _ => return None,
-    }))
+        match poll_fn(|context| watch.poll(context, dial)).await? {
+            Change::Received | Change::Reconnected { .. } => {}
+            Change::Lost(_) => return Some(Ok(MemberList::new(Vec::new(), true))),
+            Change::Failed(err) | Change::NotResumed(err) => return Some(Err(Error::failed(err))),
+        }
+    }
 }

@@ -19,8 +19,10 @@ use crate::backoff::Backoff;
 use crate::connection::{Connection, SendError};
 use crate::error::{CallError, UNAUTHENTICATED};
 use crate::options::{AsAddress, ConnectError, Options, Settings};
+use crate::outbox::Outbox;
 use crate::pool::{Lease, Pool};
 use crate::query::Path;
+use crate::socket::CurrentSocket;
 use crate::token::Token;
 
 /// Pause between two connections that are only opened to notice when the node is gone.
@@ -76,6 +78,18 @@ impl Client {
 
     pub(crate) fn settings(&self) -> &Settings {
         &self.pool.settings
+    }
+
+    pub(crate) fn shared_settings(&self) -> Arc<Settings> {
+        self.pool.settings.clone()
+    }
+
+    pub(crate) fn current_socket(&self) -> &CurrentSocket {
+        &self.pool.socket
+    }
+
+    pub(crate) fn outbox(&self) -> &Arc<Outbox> {
+        &self.pool.outbox
     }
 
     /// An idempotency key for the next request that publishes.
@@ -299,7 +313,7 @@ impl Client {
 
     /// Repeats a request that only reads while the node is being restarted: a proxy answers that it is away, or closes the
     /// connection. If no node can be reached from the beginning, the program should learn that at once.
-    async fn until_back<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, CallError>
+    pub(crate) async fn until_back<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, CallError>>,
     {

@@ -16,6 +16,7 @@ pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
 const HOME_AWAY: &str = "home_away";
 /// Reason code of a node that has other events on a topic than an append expects.
 const WRONG_VERSION: &str = "wrong_version";
+const CLOSED: &str = "it closed the connection";
 /// Longest part of a node's message that an error quotes, in characters.
 const MAX_QUOTED_CHARS: usize = 1024;
 
@@ -140,6 +141,61 @@ impl CallError {
         }
     }
 
+    /// The same error, for a further message or subscription that has failed with it.
+    pub(crate) fn copy(&self) -> Self {
+        let text = String::clone;
+        match self {
+            Self::Unreachable { node, source } => Self::Unreachable {
+                node: node.clone(),
+                source: io::Error::new(source.kind(), source.to_string()),
+            },
+            Self::Misconfigured { .. } | Self::Unsendable { .. } => Self::Misconfigured {
+                words: self.to_string(),
+            },
+            Self::Lost { node, words } => Self::Lost {
+                node: node.clone(),
+                words: text(words),
+            },
+            Self::Silent { node, waited } => Self::Silent {
+                node: node.clone(),
+                waited: *waited,
+            },
+            Self::Unavailable { reason, words } => Self::Unavailable {
+                reason: text(reason),
+                words: text(words),
+            },
+            Self::Refused { status, reason, words } => Self::Refused {
+                status: *status,
+                reason: text(reason),
+                words: text(words),
+            },
+            Self::WrongVersion { version, words } => Self::wrong_version(*version, words),
+            Self::Away { node, answer } => Self::Away {
+                node: node.clone(),
+                answer: text(answer),
+            },
+            Self::NotANode { node, answer } => Self::NotANode {
+                node: node.clone(),
+                answer: text(answer),
+            },
+        }
+    }
+
+    /// The node has closed the connection.
+    pub(crate) fn closed(node: &NodeAddress) -> Self {
+        Self::Lost {
+            node: node.clone(),
+            words: CLOSED.to_owned(),
+        }
+    }
+
+    pub(crate) fn invalid_frame(node: &NodeAddress) -> Self {
+        Self::NotANode {
+            node: node.clone(),
+            answer: "an invalid frame".to_owned(),
+        }
+    }
+
     /// The error for one message of a batch. The HTTP status is 200, whatever happens to single messages.
     pub(crate) fn refused_line(reason: &str, words: &str) -> Self {
         Self::refusal(hyper::StatusCode::OK, reason, words)
@@ -209,7 +265,7 @@ pub(crate) fn describe_io_error(err: &io::Error) -> String {
 /// Describes why a connection broke.
 pub(crate) fn describe_loss(err: &hyper::Error) -> String {
     if err.is_incomplete_message() || err.is_closed() || err.is_canceled() {
-        return "it closed the connection".to_owned();
+        return CLOSED.to_owned();
     }
     let mut cause: &dyn Error = err;
     while let Some(next) = cause.source() {

@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::CallError;
 use crate::events::{Event, EventParser};
+use crate::lasting_stream::Receive;
 
 /// Longest event in bytes: the largest payload, 16 MiB, with each byte escaped as `\u00xx`, and some space for the
 /// rest.
@@ -52,9 +53,10 @@ impl EventStream {
     pub(crate) fn take_lone_id(&mut self) -> Option<bytes::Bytes> {
         self.events.take_lone_id()
     }
+}
 
-    /// Waits until more data is received.
-    pub(crate) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Loss>> {
+impl Receive for EventStream {
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Loss>> {
         loop {
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
                 let waited = ready!(self.silence.poll(context));

@@ -11,19 +11,25 @@ use crate::event_stream::{EventStream, Loss};
 use crate::events::Event;
 
 /// An attempt to open a stream again.
-pub(crate) type Dialing = Pin<Box<dyn Future<Output = Result<EventStream, CallError>> + Send>>;
+pub(crate) type Dialing<S = EventStream> = Pin<Box<dyn Future<Output = Result<S, CallError>> + Send>>;
+
+/// A stream on one connection.
+pub(crate) trait Receive {
+    /// Waits until more is received.
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Loss>>;
+}
 
 /// Reconnects with growing pauses and no limit on attempts, unless the node refuses.
-pub(crate) struct LastingStream {
-    state: State,
+pub(crate) struct LastingStream<S = EventStream> {
+    state: State<S>,
     backoff: Backoff,
 }
 
-enum State {
-    Open(Box<EventStream>),
+enum State<S> {
+    Open(Box<S>),
     /// Waits before the next attempt.
     Waiting(Pin<Box<Sleep>>),
-    Dialing(Dialing),
+    Dialing(Dialing<S>),
     Ended,
 }
 
@@ -42,25 +48,29 @@ pub(crate) enum Change {
 }
 
 impl LastingStream {
-    pub(crate) fn new(stream: EventStream) -> Self {
+    /// An event that was received already.
+    pub(crate) fn received(&mut self) -> Option<Event> {
+        self.open()?.received()
+    }
+
+    /// Takes the id of a heartbeat that has followed the last event.
+    pub(crate) fn take_lone_id(&mut self) -> Option<bytes::Bytes> {
+        self.open()?.take_lone_id()
+    }
+}
+
+impl<S: Receive> LastingStream<S> {
+    pub(crate) fn new(stream: S) -> Self {
         Self {
             state: State::Open(Box::new(stream)),
             backoff: Backoff::default(),
         }
     }
 
-    /// An event that was received already.
-    pub(crate) fn received(&mut self) -> Option<Event> {
+    /// The stream on the present connection, if there is one.
+    pub(crate) fn open(&mut self) -> Option<&mut S> {
         match &mut self.state {
-            State::Open(stream) => stream.received(),
-            _ => None,
-        }
-    }
-
-    /// Takes the id of a heartbeat that has followed the last event.
-    pub(crate) fn take_lone_id(&mut self) -> Option<bytes::Bytes> {
-        match &mut self.state {
-            State::Open(stream) => stream.take_lone_id(),
+            State::Open(stream) => Some(stream),
             _ => None,
         }
     }
@@ -71,7 +81,7 @@ impl LastingStream {
     }
 
     /// Ends the stream. Returns its connection if it has one.
-    pub(crate) fn end(&mut self) -> Option<Box<EventStream>> {
+    pub(crate) fn end(&mut self) -> Option<Box<S>> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Open(stream) => Some(stream),
             _ => None,
@@ -79,7 +89,7 @@ impl LastingStream {
     }
 
     /// The next change; `None` after the end. `dial` opens the stream again.
-    pub(crate) fn poll(&mut self, context: &mut Context<'_>, dial: impl Fn() -> Dialing) -> Poll<Option<Change>> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>, dial: impl Fn() -> Dialing<S>) -> Poll<Option<Change>> {
         loop {
             let change = match &mut self.state {
                 State::Open(stream) => match ready!(stream.poll_receive(context)) {

@@ -4,9 +4,7 @@ use bellwether_message::views::LaterMessage;
 use bellwether_message::{Draft, Due, Instance, LaterId, MessageId, Timestamp};
 
 use crate::assurance::Assurance;
-use crate::batch::AnswerLine;
 use crate::client::Client;
-use crate::draft_line::{NDJSON, write_line};
 use crate::error::CallError;
 use crate::publish::PublishError;
 use crate::query::Path;
@@ -27,6 +25,15 @@ pub enum PublishedLater {
     },
     /// The node had it already from an earlier attempt with the same idempotency key, and has published it.
     Published(MessageId),
+}
+
+#[derive(serde::Deserialize)]
+struct Answer {
+    id: Option<MessageId>,
+    later: Option<LaterId>,
+    due: Option<Timestamp>,
+    #[serde(default)]
+    duplicate: bool,
 }
 
 impl Client {
@@ -59,25 +66,19 @@ impl Client {
     ) -> Result<PublishedLater, PublishError> {
         draft.check(usize::MAX)?;
         let mut query = Path::new("/v1/publish").query();
-        assurance.add_to(&mut query);
         match due {
             Due::At(time) => query.add("deliver_at", &time.to_string()),
             Due::After(delay) => query.add("delay", &format!("{}ms", delay.as_millis())),
         }
-        let mut line = Vec::new();
-        write_line(&mut line, instance, draft);
-        let body = (NDJSON, line.into());
-        let answers = self.publish_request(instance, &query, &[], body, assurance).await?;
-        let first = answers.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        let answer: AnswerLine = serde_json::from_slice(first).map_err(|_| self.unexpected_json())?;
+        let answer = self.publish_as_line(instance, draft, query, assurance).await?;
+        let answer: Answer = serde_json::from_slice(&answer).map_err(|_| self.unexpected_json())?;
         match (answer.later, answer.due, answer.id) {
             (Some(id), Some(due), _) => {
                 let duplicate = answer.duplicate;
                 Ok(PublishedLater::Waiting { id, due, duplicate })
             }
             (_, _, Some(id)) => Ok(PublishedLater::Published(id)),
-            _ if answer.reason.is_empty() => Err(self.unexpected_json().into()),
-            _ => Err(CallError::refused_line(&answer.reason, &answer.error).into()),
+            _ => Err(self.unexpected_json().into()),
         }
     }
 

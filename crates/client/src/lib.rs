@@ -15,7 +15,7 @@
 //! # }
 //! ```
 //!
-//! The client speaks HTTP/1.1 to the node's listener, over TCP, TLS (feature `tls`) or a Unix socket; it contains no mesh, no
+//! The client speaks HTTP/1.1 and WebSocket to the node's listener, over TCP, TLS (feature `tls`) or a Unix socket; it contains no mesh, no
 //! gossip and no QUIC. For all that a [`Bus`] lacks, it has methods of its own, with the instances, topics, patterns and drafts
 //! that a node uses:
 //!
@@ -44,6 +44,7 @@ mod assurance;
 mod batch;
 mod draft_line;
 mod later;
+mod outbox;
 mod publish;
 
 mod beginning;
@@ -75,11 +76,12 @@ mod event_stream;
 mod events;
 mod lasting_stream;
 mod pool;
+mod socket;
 
 pub use self::address::{AddressError, NodeAddress};
 pub use self::assurance::Assurance;
 pub use self::batch::Batch;
-pub use self::beginning::{Beginning, BeginningError, Cursor, CursorError};
+pub use self::beginning::{Beginning, BeginningError};
 pub use self::buckets::{BucketChange, BucketHandle, BucketValue, BucketWatch};
 pub use self::client::Client;
 pub use self::delivery::{Continuation, Delivery, Reconnected, Subscribed};
@@ -102,7 +104,7 @@ pub use self::streams::{
 pub use self::subscription::{Item, StreamError, Subscribe, SubscribeError, Subscription};
 pub use self::work::{Job, MessageOutcome, Work, WorkItem, Worker};
 #[doc(inline)]
-pub use bellwether_bus::{self as bus, Bus};
+pub use bellwether_bus::{self as bus, Bus, Cursor, CursorError};
 pub use bellwether_message::views::{
     ClientInfo, EpochEnded, ForeignNode, Gap, GroupFigures, HostInfo, HostList, InstanceInfo, InstanceSnapshot,
     LaneSnapshot, LaterMessage, Link, Live, Member, NewSilence, OtherZone, PeerOutcome, ProcessSnapshot, Selector,

@@ -8,6 +8,7 @@ use hyper::Request;
 use crate::client::Client;
 use crate::error::CallError;
 use crate::event_stream::{EventStream, Loss};
+use crate::lasting_stream::Receive;
 
 impl Client {
     /// Watches the whole mesh: a [`Snapshot`](crate::Snapshot) of every node each second, whichever node the client

@@ -133,8 +133,8 @@ impl Options {
         self
     }
 
-    /// Most requests under way at once; further ones wait. Default: 8; at least 1. Each subscription uses a connection
-    /// of its own in addition.
+    /// Most requests under way at once; further ones wait. Default: 8; at least 1. Each [`Client::subscribe`] uses a connection
+    /// of its own in addition, and all buses and batches share one more.
     pub fn connections(mut self, most: usize) -> Self {
         self.connections = most.max(1);
         self

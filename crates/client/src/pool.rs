@@ -11,6 +11,8 @@ use crate::attempts::Keys;
 use crate::connection::Connection;
 use crate::error::CallError;
 use crate::options::Settings;
+use crate::outbox::Outbox;
+use crate::socket::CurrentSocket;
 
 /// A connection that was idle for longer is not used again: a node may close it after 10 s, perhaps right now.
 const MAX_IDLE: Duration = Duration::from_secs(5);
@@ -19,7 +21,9 @@ const MAX_IDLE: Duration = Duration::from_secs(5);
 /// use holds one.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    pub(crate) settings: Settings,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) socket: CurrentSocket,
+    pub(crate) outbox: Arc<Outbox>,
     /// The idempotency keys of messages.
     pub(crate) keys: Keys,
     permits: Arc<Semaphore>,
@@ -28,7 +32,10 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(settings: Settings) -> Arc<Self> {
+        let settings = Arc::new(settings);
         Arc::new(Self {
+            socket: CurrentSocket::default(),
+            outbox: Arc::new(Outbox::new(settings.clone())),
             keys: Keys::default(),
             permits: Arc::new(Semaphore::new(settings.options.connections)),
             settings,

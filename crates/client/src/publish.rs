@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 use crate::assurance::Assurance;
 use crate::attempts::Attempts;
 use crate::client::{ALWAYS_READ_BYTES, Client, Retry};
+use crate::draft_line::{NDJSON, write_line};
 use crate::error::CallError;
 use crate::query::{Path, Query};
 
@@ -50,6 +51,19 @@ pub struct Published {
 pub(crate) struct Unreached(Vec<NodeId>);
 
 impl Published {
+    /// A message of which the node has said nothing but its id.
+    pub(crate) fn of(id: MessageId) -> Self {
+        Self {
+            id,
+            duplicate: false,
+            confirmed: 0,
+            required: 0,
+            peers: Vec::new(),
+            unreached: None,
+            warning: None,
+        }
+    }
+
     /// If all had to confirm: the members that the node does not reach. Their newest subscribers may lack the message.
     pub fn unreached(&self) -> &[NodeId] {
         self.unreached.as_ref().map_or(&[], |hosts| &hosts.0)
@@ -173,7 +187,9 @@ impl Client {
     ) -> Result<Published, PublishError> {
         draft.check(usize::MAX)?;
         let Some(headers) = request_headers(draft.headers.view()).filter(|_| !draft.content_type.is_ndjson()) else {
-            return self.publish_in_batch(instance, draft, assurance).await;
+            let answer = self.publish_as_line(instance, draft, Path::new("/v1/publish").query(), assurance);
+            let published: Published = serde_json::from_slice(&answer.await?).map_err(|_| self.unexpected_json())?;
+            return published.into_result();
         };
         let query = publish_url(instance, draft, assurance);
         let body = (draft.content_type.name(), Bytes::copy_from_slice(&draft.payload));
@@ -204,6 +220,32 @@ impl Client {
             answer: serde_json::from_slice(&answer).map_err(not_a_node)?,
             published: published.into_result(),
         })
+    }
+
+    /// Publishes a message as a line of JSON, which can carry what HTTP headers cannot. Returns the line of the answer.
+    pub(crate) async fn publish_as_line(
+        &self,
+        instance: Instance,
+        draft: &Draft,
+        mut query: Query,
+        assurance: &Assurance,
+    ) -> Result<Bytes, PublishError> {
+        #[derive(Deserialize)]
+        struct Refusal {
+            reason: String,
+            error: String,
+        }
+
+        assurance.add_to(&mut query);
+        let mut line = Vec::new();
+        write_line(&mut line, instance, draft);
+        let body = (NDJSON, line.into());
+        let answers = self.publish_request(instance, &query, &[], body, assurance).await?;
+        let first = answers.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        match serde_json::from_slice(first) {
+            Ok(Refusal { reason, error }) => Err(CallError::refused_line(&reason, &error).into()),
+            Err(_) => Ok(answers.slice_ref(first)),
+        }
     }
 
     /// Sends a request to publish a message, if need be several times, and returns the body of the answer.

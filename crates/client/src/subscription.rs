@@ -10,6 +10,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use bellwether_bus::Cursor;
 use bellwether_message::{Instance, Pattern, Severity, SubscriptionScope};
 use bytes::Bytes;
 use futures_core::Stream;
@@ -18,7 +19,7 @@ use hyper::header::HeaderName;
 
 use self::position::Position;
 use crate::NodeAddress;
-use crate::beginning::{Beginning, Cursor};
+use crate::beginning::Beginning;
 use crate::client::Client;
 use crate::delivery::{Delivery, Reconnected, Subscribed, is_message};
 use crate::error::CallError;

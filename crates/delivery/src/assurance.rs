@@ -58,7 +58,7 @@ impl Assurance {
 
     /// Whether the publisher of a message would say if there had been an earlier attempt. The client package does: it
     /// numbers its requests, `0123456789abcdef/17`, and gives those that it repeats a `first_attempt`.
-    pub(crate) fn is_first_attempt(&self, draft: &Draft) -> bool {
+    pub fn is_first_attempt(&self, draft: &Draft) -> bool {
         let is_numbered = |key: &str| {
             let (series, number) = key.split_once('/').unwrap_or_default();
             series.len() == 16

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use bellwether::messages::{MessageIdError, TimestampError};
 use bellwether::subscriptions::ResumeTokenError;
 use bellwether::{Instance, MessageId, ReplayFrom, Timestamp};
+use bellwether_message::socket::CURSOR_SEPARATOR;
 use bellwether_text::excerpt;
 
 /// Where a stream starts: `live`, `earliest`, `last:N`, `id:ID` or `time:RFC3339`. Applies to every instance of the
@@ -32,7 +33,7 @@ impl Beginning {
     /// # Errors
     /// `id` is neither a resume token nor a message id.
     pub fn after(id: &str) -> Result<Self, BeginningError> {
-        if id.contains('/') {
+        if id.contains('/') && !id.contains(CURSOR_SEPARATOR) {
             let id: MessageId = id.parse().map_err(BeginningError::MessageId)?;
             return Ok(Self(ReplayFrom::After(id)));
         }
@@ -41,11 +42,7 @@ impl Beginning {
 
     /// Where the subscription to `instance` starts.
     pub fn for_instance(&self, instance: Instance) -> ReplayFrom {
-        let mut from = self.0.clone();
-        if let ReplayFrom::Resume(positions) | ReplayFrom::Token(positions, _) = &mut from {
-            positions.retain(|position| position.instance == instance);
-        }
-        from
+        self.0.clone().for_instance(instance)
     }
 }
 

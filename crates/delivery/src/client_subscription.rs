@@ -156,6 +156,23 @@ impl ClientSubscription {
         }
     }
 
+    /// Takes no new messages from now on. False if it is not open yet, and so has none to deliver.
+    pub fn drain(&mut self) -> bool {
+        match &mut self.0 {
+            State::Opening(_) => return false,
+            State::Open(open) => open.drain(),
+        }
+        true
+    }
+
+    /// Whether it has delivered all that was meant for it before [`drain`](Self::drain). Ask before each event.
+    pub fn is_drained(&mut self, context: &mut Context<'_>) -> bool {
+        match &mut self.0 {
+            State::Opening(_) => false,
+            State::Open(open) => open.is_drained(context),
+        }
+    }
+
     /// Whether the client does not want the messages that it has published itself.
     pub fn skips_own(&self) -> bool {
         matches!(&self.0, State::Open(open) if open.skips_own)

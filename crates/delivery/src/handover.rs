@@ -72,7 +72,8 @@ impl Handover {
         max_frame_bytes: usize,
         session: impl FnOnce(WebSocket) -> S + Send + 'static,
     ) -> Response {
-        let (connection, offered) = (upgrade.connection, upgrade.protocols.iter());
+        let is_offered = offers_protocol(&upgrade.protocols, protocol);
+        let connection = upgrade.connection;
         *self.session.lock() = Some(Box::pin(async move {
             let socket = match connection.await {
                 Ok(connection) => WebSocket::new(connection, max_frame_bytes),
@@ -80,8 +81,6 @@ impl Handover {
             };
             session(socket).await;
         }));
-        let mut offered = offered.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
-        let is_offered = offered.any(|name| name.trim_ascii() == protocol.as_bytes());
         let headers = (
             [(CONNECTION, "upgrade"), (UPGRADE, "websocket")],
             [(SEC_WEBSOCKET_ACCEPT, upgrade.accept)],
@@ -89,6 +88,12 @@ impl Handover {
         );
         (StatusCode::SWITCHING_PROTOCOLS, headers, ()).into_response()
     }
+}
+
+/// Whether these values of `Sec-WebSocket-Protocol` name a sub-protocol.
+pub fn offers_protocol<'a>(lists: impl IntoIterator<Item = &'a HeaderValue>, protocol: &str) -> bool {
+    let mut offered = (lists.into_iter()).flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+    offered.any(|name| name.trim_ascii() == protocol.as_bytes())
 }
 
 impl std::fmt::Debug for Handover {

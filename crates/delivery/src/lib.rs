@@ -46,6 +46,7 @@ mod pending_publishes;
 mod publication;
 mod publish_options;
 mod publish_receipt;
+mod together;
 
 mod beginning;
 mod client_presence;
@@ -83,7 +84,7 @@ pub use self::discarding::may_replace;
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,
 };
-pub use self::handover::{Handover, Upgrade, UpgradedSession};
+pub use self::handover::{Handover, Upgrade, UpgradedSession, offers_protocol};
 pub use self::job_json::JobJson;
 pub use self::local_accounts::{account_of, kernel_names_owners};
 pub use self::log_throttle::LogThrottle;
@@ -106,7 +107,8 @@ pub use self::ready_set::ReadySet;
 pub use self::redefining::{Selecting, may_define};
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::{SessionWatch, announce_changes};
-pub use self::threads::serve_on_threads;
+pub use self::threads::{may_join_node, serve_on_threads};
+pub use self::together::Alike;
 pub use self::transport::{Arrival, Transport};
 pub use self::turn::Turn;
 pub use self::users::refuse_user;

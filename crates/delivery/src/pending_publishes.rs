@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use bellwether::event_types::Checked;
+use bellwether::publishing::Wakeups;
 use bellwether::{Delivery, MessageId, Node};
 use bellwether_access::Session;
 use bellwether_lock::Mutex;
@@ -16,6 +17,7 @@ use crate::own_messages::OwnMessages;
 use crate::publication::Publication;
 use crate::publish_receipt::PublishReceipt;
 use crate::refusal::Refusal;
+use crate::together::Alike;
 
 /// Maximum number of messages waiting for confirmations. At the limit, no further message is read.
 const MAX_PENDING: usize = 256;
@@ -92,6 +94,18 @@ impl<L> PendingPublishes<L> {
                 .pending
                 .back()
                 .is_none_or(|last| last.progress.is_published() || !last.progress.is_admitting.load(Ordering::Relaxed))
+    }
+
+    /// Whether all messages are published or refused. They may still wait for their disk, or for confirmations.
+    pub fn are_published(&self) -> bool {
+        self.pending.back().is_none_or(|last| last.progress.is_published())
+    }
+
+    /// Drops the messages that are not published yet, so that they never are.
+    pub fn drop_unpublished(&mut self) {
+        while let Some(dropped) = self.pending.pop_back_if(|last| !last.progress.is_published()) {
+            self.bytes -= dropped.bytes;
+        }
     }
 
     /// Whether the maximum number or size of pending messages is reached.
@@ -187,6 +201,58 @@ impl<L> PendingPublishes<L> {
         });
     }
 
+    /// [Publishes messages together](Publication::publish_together), if it is their turn, and returns how many. They have one result,
+    /// with the id of the first; `label` gets their number.
+    pub fn start_together<'a>(
+        &mut self,
+        label: impl FnOnce(usize) -> L,
+        model: &mut Publication,
+        alike: Alike<'_, impl Iterator<Item = &'a [u8]>>,
+        (node, session): (&Node, &Session),
+        wakeups: &mut Wakeups,
+    ) -> usize {
+        if !self.are_published() {
+            return 0;
+        }
+        let seqs = model.publish_together(alike, node, session, wakeups);
+        if seqs.is_empty() {
+            return 0;
+        }
+        let instance = model.instance;
+        if let Some(own) = &self.own {
+            seqs.clone().for_each(|seq| own.lock().record(instance, seq));
+        }
+        let last = node.internals().id_of(instance, seqs.end - 1);
+        let is_unwritten = node.internals().is_unwritten(&last);
+        let written = seqs.start..=last.seq;
+        let receipt = PublishReceipt::of(MessageId {
+            seq: seqs.start,
+            ..last
+        });
+        let state = match is_unwritten.then(|| node.clone()) {
+            None => State::Done(Ok(receipt)),
+            Some(node) => State::Running(Box::pin(async move {
+                node.internals().spooled(instance, written).await;
+                Ok(receipt)
+            })),
+        };
+        // That of the previous message says the same.
+        let progress = self
+            .pending
+            .back()
+            .map(|previous| previous.progress.clone())
+            .unwrap_or_default();
+        progress.is_published.store(true, Ordering::Relaxed);
+        let count = seqs.count();
+        self.pending.push_back(PendingPublish {
+            label: label(count),
+            bytes: 0,
+            progress,
+            state,
+        });
+        count
+    }
+
     /// The result of the oldest message.
     pub fn poll_first(&mut self, context: &mut Context<'_>) -> Poll<(L, Outcome)> {
         self.poll_at(0, context)
@@ -203,7 +269,7 @@ impl<L> PendingPublishes<L> {
 
     /// Polls the messages whose turn it is to be published, even if earlier ones are still pending.
     fn publish_next(&mut self, context: &mut Context<'_>) {
-        if self.pending.back().is_none_or(|last| last.progress.is_published()) {
+        if self.are_published() {
             return;
         }
         for next in &mut self.pending {

@@ -1,17 +1,14 @@
 //! A message that a client publishes, whatever protocol and format it used.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
 
 use bellwether::catalogue::alert;
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
 use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
 use bellwether::look_alike_warning;
-use bellwether::messages::{ContentType, EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
-use bellwether::publishing::{PublishedOnce, Publisher, Searched, Wakeups};
+use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
+use bellwether::publishing::{PublishedOnce, Searched};
 use bellwether::streams::APPENDED_AS;
 use bellwether::{Confirm, Draft, Instance, MessageId, Node, Timestamp, Topic};
 use bellwether_access::{Caller, Session};
@@ -30,12 +27,8 @@ const MAX_JSON_DEPTH: usize = 120;
 const NOT_JOINED: &str =
     "this node has not joined its mesh yet, so other hosts do not have the message; `bellwether doctor` says why";
 
-/// Number of messages that are published under one lock of their instance, and the size of the largest in bytes.
-const TOGETHER: usize = 64;
-const TOGETHER_PAYLOAD_BYTES: usize = 4 * 1024;
-
 /// A message, its instance, and the options of its publisher.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Publication {
     /// The instance to publish in.
     pub instance: Instance,
@@ -64,81 +57,6 @@ impl Publication {
         let searched = self.search(node, session).await?;
         let _checked = self.admit(&searched, node, session).await?;
         self.publish_admitted(searched, node, session, &|_| {}).await
-    }
-
-    /// Publishes messages like this one at once, with payloads whose content type was [detected](ContentType::detect). Returns
-    /// how many. It stops at the first that may have to wait or be refused: [publish](Self::publish) that one by itself.
-    /// `unwritten` grows by the seqs whose answer has to wait until they are written to their spools.
-    pub fn publish_together<'a>(
-        &self,
-        payloads: impl Iterator<Item = (&'a ContentType, &'a [u8])>,
-        node: &Node,
-        session: &Session,
-        unwritten: &mut Option<RangeInclusive<u64>>,
-    ) -> usize {
-        let (instance, mut payloads) = (self.instance, payloads.peekable());
-        let Some(&(content_type, payload)) = payloads.peek().filter(|_| self.is_immediate(node, session)) else {
-            return 0;
-        };
-        let mut first = Self {
-            instance,
-            draft: self.draft.clone().payload(content_type.clone(), payload),
-            assurance: self.assurance.clone(),
-        };
-        // The first message passes the checks of a single one. The others differ only in their payloads.
-        let admitting = async {
-            let searched = first.search(node, session).await?;
-            first.admit(&searched, node, session).await
-        };
-        if !matches!(
-            pin!(admitting).poll(&mut Context::from_waker(Waker::noop())),
-            Poll::Ready(Ok(_))
-        ) {
-            return 0;
-        }
-        let most = TOGETHER_PAYLOAD_BYTES
-            .min(session.limits().payload_bytes)
-            .min(node.max_payload_bytes(instance));
-        let alike = Vec::from_iter(payloads.map_while(|(its_type, payload)| {
-            let fits = its_type == content_type && payload.len() <= most;
-            (fits && check_payload(its_type, payload).is_ok()).then_some(payload)
-        }));
-        let mut draft = first.draft;
-        let (mut published, mut wakeups) = (0, Wakeups::default());
-        while published < alike.len() {
-            // The node may take fewer, such as on a topic with another spelling.
-            let part = alike.iter().skip(published).take(TOGETHER).copied();
-            let (seqs, outcome) =
-                node.internals()
-                    .publish_many(Publisher::Answered, instance, &mut draft, part, &mut wakeups);
-            if !seqs.is_empty()
-                && node
-                    .internals()
-                    .is_unwritten(&node.internals().id_of(instance, seqs.end - 1))
-            {
-                let first = unwritten.as_ref().map_or(seqs.start, |earlier| *earlier.start());
-                *unwritten = Some(first..=seqs.end - 1);
-            }
-            published += seqs.count();
-            if outcome.is_err() {
-                break;
-            }
-        }
-        published
-    }
-
-    /// Whether the node neither counts nor reads such messages, and waits for nothing. They may still be refused.
-    fn is_immediate(&self, node: &Node, session: &Session) -> bool {
-        let (instance, draft, limits) = (self.instance, &self.draft, session.limits());
-        instance == Instance::Events
-            && limits.messages_per_second.is_none()
-            && limits.bytes_per_second.is_none()
-            && self.assurance == Assurance::default()
-            && draft.headers.is_empty()
-            && draft.reply_to.is_none()
-            && !node.is_on_disk(instance)
-            && node.event_types().of(instance, draft).is_none()
-            && look_alike_warning(instance, draft).is_none()
     }
 
     /// Checks the client's permission and the message, and then whether another node has it already.
@@ -337,30 +255,34 @@ pub(crate) fn check_message(
         let mark = draft.payload.len() - without_byte_order_mark(&draft.payload).len();
         draft.payload.drain(..mark);
     }
+    check_head(instance, draft, node, session)?;
+    if let Some(marked) = check_resolution(node, session.caller(), (instance, &draft.event), &draft.payload)? {
+        draft.payload = marked;
+    }
+    match draft.content_type.is_json() {
+        true => check_json(&draft.payload),
+        false => Ok(()),
+    }
+}
+
+/// The part of [`check_message`] that does not read the payload.
+pub(crate) fn check_head(instance: Instance, draft: &mut Draft, node: &Node, session: &Session) -> Result<(), Refusal> {
     // With it, streams would take the message for one that they have already.
     draft.headers.remove(APPENDED_AS);
     session.caller().may_publish(instance, draft.topic.as_str())?;
     stamp(session.caller(), draft)?;
-    if let Some(marked) = check_resolution(node, session.caller(), (instance, &draft.event), &draft.payload)? {
-        draft.payload = marked;
-    }
     draft.check(node.max_payload_bytes(instance))?;
     node.event_types().name_version(instance, draft);
-    if draft.content_type.is_json() {
-        serde_json::from_slice::<&RawValue>(&draft.payload).map_err(|err| {
-            let words = format!("the payload is not JSON, although that is its content type: {err}");
-            Refusal::new(Reason::BadJson, words)
-        })?;
-    }
-    check_payload(&draft.content_type, &draft.payload)
+    Ok(())
 }
 
-/// Checks a payload that is of its content type. Each message passes this, also in a batch.
-fn check_payload(content_type: &ContentType, payload: &[u8]) -> Result<(), Refusal> {
-    match content_type.is_json() {
-        true => check_json_depth(payload),
-        false => Ok(()),
-    }
+/// Checks a payload whose content type is JSON.
+pub(crate) fn check_json(payload: &[u8]) -> Result<(), Refusal> {
+    serde_json::from_slice::<&RawValue>(payload).map_err(|err| {
+        let words = format!("the payload is not JSON, although that is its content type: {err}");
+        Refusal::new(Reason::BadJson, words)
+    })?;
+    check_json_depth(payload)
 }
 
 /// The receipt for a message that is published when it is due.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::Confirm;
 use bellwether::later::{Due, MAX_LATER_TIME};
 use bellwether::messages::MAX_ID_BYTES;
+use bellwether_message::socket::RunOptions;
 use bellwether_text::quantity;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -181,6 +182,19 @@ impl PublishOptions {
             }
             (Some(_), Some(_)) => return Err(Refusal::bad_query("give one of `delay` and `deliver_at`")),
         })
+    }
+}
+
+impl From<RunOptions> for PublishOptions {
+    fn from(options: RunOptions) -> Self {
+        let seconds = |seconds: Option<u64>| seconds.map(|seconds| OptionText(seconds.to_string()));
+        Self {
+            wait: seconds(options.wait),
+            confirm: options.confirm.map(|confirm| OptionText(confirm.to_string())),
+            confirm_within: seconds(options.confirm_within),
+            ttl: seconds(options.ttl),
+            ..Self::default()
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bellwether::later::{AcceptedLater, LaterId};
 use bellwether::publishing::PeerOutcome;
-use bellwether::{Confirm, MessageId, NodeId, Timestamp};
+use bellwether::{Confirm, MessageId, Node, NodeId, Timestamp};
 use serde::Serialize;
 
 /// The answer to a publisher. Its JSON is `id`; `duplicate` if an earlier attempt had published the message; and if
@@ -34,6 +34,22 @@ pub struct PublishReceipt {
 }
 
 impl PublishReceipt {
+    /// The answer to a message that this node has published now.
+    pub fn of(id: MessageId) -> Self {
+        Self {
+            id: Some(id),
+            is_confirmed: true,
+            ..Self::default()
+        }
+    }
+
+    /// The seq of the message, if the answer only says that this node has published it now.
+    pub fn only_seq(&self, node: &Node) -> Option<u64> {
+        let says_more = self.duplicate || self.warning.is_some() || self.confirmations.is_some();
+        let id = self.id.as_ref().filter(|_| !says_more)?;
+        (id.epoch == node.epoch() && id.node == *node.id()).then_some(id.seq)
+    }
+
     /// The answer to a message that was published before at another node, which alone knows who has confirmed it.
     pub(crate) fn of_other_node(id: MessageId, confirm: Confirm) -> Self {
         let required = match confirm {

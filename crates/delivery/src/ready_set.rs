@@ -110,12 +110,6 @@ impl<T> ReadySet<T> {
         !self.woken.lock().keys.is_empty()
     }
 
-    /// Wakes the items for which this holds.
-    pub fn wake(&self, which: impl Fn(&T) -> bool) {
-        let chosen = self.items.values().filter(|(item, _)| which(item));
-        chosen.for_each(|(_, waker)| waker.wake_by_ref());
-    }
-
     /// Wakes the item with a key.
     pub fn wake_item(&self, key: u64) {
         if let Some((_, waker)) = self.items.get(&key) {
@@ -209,7 +203,7 @@ mod tests {
         let order: Vec<_> = std::iter::repeat_with(|| next(&mut set)).take(5).collect();
         assert_eq!(order, [(Some(0), 1), (Some(2), 3), (Some(0), 4), (None, 6), (None, 6)]);
         *set.get_mut(1).unwrap() = 1;
-        set.wake(|left| *left == 1);
+        set.wake_item(1);
         assert_eq!(next(&mut set), (Some(1), 7));
         set.remove(1);
         assert_eq!(next(&mut set), (None, 7));
@@ -233,7 +227,7 @@ mod tests {
             |set: &mut ReadySet<()>, context: &mut Context<'_>| set.poll_next(context, |(), _| Poll::<()>::Pending);
         assert!(sleep(set, &mut Context::from_waker(Waker::noop())).is_pending());
         assert_eq!(tasks.next(sleep), None);
-        tasks.get_mut(key).unwrap().wake(|()| true);
+        tasks.get_mut(key).unwrap().wake_item(0);
         assert!(tasks.has_woken(), "the latest waker counts");
     }
 

@@ -9,7 +9,7 @@ mod moving_stream;
 mod placement;
 mod wake_queue;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::panic::resume_unwind;
@@ -33,6 +33,13 @@ use crate::turn::IS_USED_UP;
 thread_local! {
     /// Set on the thread of the listeners.
     static THREADS: RefCell<Option<Arc<Threads>>> = const { RefCell::new(None) };
+    /// Set by [`may_join_node`] for the client that is being polled on this thread.
+    static MAY_JOIN_NODE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Like [`Connections::may_join_node`](crate::Connections::may_join_node), for the client that is being polled.
+pub fn may_join_node() {
+    MAY_JOIN_NODE.set(true);
 }
 
 /// Runs listeners on `runtime`, and lets them serve their clients on up to `threads` threads, including the calling
@@ -162,9 +169,11 @@ impl Client {
         let moves = poll_fn(|_| {
             let began = Instant::now();
             IS_USED_UP.set(false);
+            MAY_JOIN_NODE.set(false);
             if self.serving.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                 return Poll::Ready(false);
             }
+            self.usage.may_join_node |= MAY_JOIN_NODE.get();
             let poll = began..Instant::now();
             let place = match self
                 .usage

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::InstanceSettings;
+use bellwether_broker::Storage;
 use bellwether_config::{Config, ConfigError, IntegrationSettings, Secrets};
 use bellwether_message::{Instance, NodeId};
 use bellwether_store::{Disk, OsDisk};
@@ -26,6 +27,43 @@ pub struct NodeBuilder {
     disk: Arc<dyn Disk>,
     #[cfg(feature = "otel")]
     tracer: Option<Arc<opentelemetry::global::BoxedTracer>>,
+}
+
+/// # Test a program
+impl Node {
+    /// Starts a node for a test: it has no mesh and no sockets, and keeps its messages in memory. Any number of them run side by side.
+    /// The files of its streams are in a temporary folder, which is deleted when the node or its runtime stops.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let bus = bellwether::Node::in_memory().await?.bus();
+    /// let mut orders = bus.subscribe::<u32>("orders:*").await?;
+    /// bus.publish("orders:new", &7).await?;
+    /// assert_eq!(orders.next().await.transpose()?.map(|order| order.payload), Some(7));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`StartError::Storage`] if there is no folder for temporary files.
+    pub async fn in_memory() -> Result<Self, StartError> {
+        let folder = tempfile::tempdir().map_err(|source| StartError::Storage {
+            instance: Instance::Events,
+            folder: std::env::temp_dir(),
+            source,
+        })?;
+        let mut builder = Self::builder(NodeId::from_host_name("test")).data_dir(folder.path());
+        for instance in Instance::ALL {
+            builder = builder.instance(instance, |settings| settings.storage = Storage::Memory);
+        }
+        let node = builder.start().await?;
+        node.supervisor()
+            .spawn_forever("keep the temporary folder", async move {
+                let _folder = folder;
+                std::future::pending().await
+            });
+        Ok(node)
+    }
 }
 
 impl NodeBuilder {

@@ -164,6 +164,8 @@ pub mod subscriptions {
     pub use bellwether_message::{SubscriptionScope, SubscriptionScopeError};
 
     #[doc(hidden)]
+    pub use crate::messaging::drain::Drain;
+    #[doc(hidden)]
     pub use crate::messaging::reach::KnownNodes;
     pub use crate::messaging::reach::Reach;
     pub use crate::messaging::selection::SubscribeOptions;

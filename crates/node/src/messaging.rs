@@ -1,6 +1,7 @@
 //! The bus: publishing, subscribing, members, and the feeds on disk.
 
 pub(crate) mod clean_stops;
+pub(crate) mod drain;
 pub(crate) mod epoch_file;
 pub mod event_types;
 pub mod keys;

@@ -3,39 +3,25 @@ use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use bellwether_message::{Confirm, ContentType, Instance};
+use bellwether_tests::fake_socket::{FakeSocket, Sent};
+use serde_json::json;
 
-use crate::program::fake_node::{FakeNode, Request, accept, read_request, respond};
+use crate::program::fake_node::{FakeNode, accept, read_request, respond};
 use crate::program::run::{Run, bellwether, run, words};
-
-const PUBLISHED: &str = r#"{"id":"events/a/1/1"}"#;
-const DONE: &str = r#"{"done":{"published":0,"failed":0}}"#;
 
 /// Publishes the lines of standard input.
 const LINES: &str = "pub events lines --lines - --format json";
 
-/// The messages of a batch.
-fn messages(batch: &Request) -> Vec<Value> {
-    let lines = batch.body.split_inclusive(|byte| *byte == b'\n');
-    lines.map(|line| serde_json::from_slice(line).unwrap()).collect()
-}
-
-/// The response of a node to a batch, with the line that `outcome_of` gives for each message.
-fn batch_response(batch: &Request, outcome_of: impl Fn(&Value) -> &'static str) -> String {
-    let messages = messages(batch);
-    let lines = messages.iter().map(outcome_of).chain([DONE]);
-    lines.map(|line| format!("{line}\n")).collect()
-}
-
-/// Answers the batches of one connection, with the line that `outcome_of` gives for each message, and returns them.
-fn answer_batches(listener: &TcpListener, outcome_of: impl Fn(&Value) -> &'static str) -> Vec<Request> {
-    let mut connection = accept(listener);
-    let batches = std::iter::from_fn(|| {
-        let batch = read_request(&mut connection)?;
-        respond(&mut connection, "200 OK", &batch_response(&batch, &outcome_of));
-        Some(batch)
+/// Has `answer` answer each message of one socket, and returns the messages of each frame.
+fn answer_frames(listener: &TcpListener, answer: impl Fn(&mut FakeSocket, &Sent)) -> Vec<Vec<Sent>> {
+    let mut socket = FakeSocket::accept(listener);
+    let frames = std::iter::from_fn(|| {
+        let messages = socket.receive()?;
+        messages.iter().for_each(|sent| answer(&mut socket, sent));
+        Some(messages)
     });
-    batches.collect()
+    frames.collect()
 }
 
 /// Pipes these lines into the command.
@@ -51,30 +37,30 @@ fn check(run: &Run, code: i32, last_line: &str) {
 
 #[test]
 fn each_line_is_a_message_with_the_detected_content_type() {
-    let (url, script) = FakeNode::run(|listener| answer_batches(listener, |_| PUBLISHED));
+    let (url, script) = FakeNode::run(|listener| answer_frames(listener, FakeSocket::publish));
     let run = publish_lines(&url, b"one\r\n{\"a\":1}\n\n\xff\xfe\n404");
-    check(&run, 0, r#"{"published":5,"failed":0}"#);
+    check(&run, 0, r#"{"published":4,"failed":0}"#);
 
-    let batches = script.join().unwrap();
-    let sent: Vec<Value> = batches.iter().flat_map(messages).collect();
-    let (instance, topic) = ("events", "lines");
+    let frames = script.join().unwrap();
+    let sent = Vec::from_iter(frames.iter().flatten());
     assert_eq!(
-        sent,
+        Vec::from_iter(
+            sent.iter()
+                .map(|sent| (&sent.draft.content_type, &sent.draft.payload[..]))
+        ),
         [
-            json!({"instance": instance, "topic": topic, "text": "one"}),
-            json!({"instance": instance, "topic": topic, "payload": {"a": 1}}),
-            json!({"instance": instance, "topic": topic, "text": ""}),
-            json!({"instance": instance, "topic": topic, "payload_base64": "//4="}),
-            json!({"instance": instance, "topic": topic, "text": "404"}),
+            (&ContentType::Text, &b"one"[..]),
+            (&ContentType::Json, br#"{"a":1}"#),
+            (&ContentType::Bytes, b"\xff\xfe"),
+            (&ContentType::Text, b"404"),
         ]
     );
-    for batch in &batches {
-        assert_eq!(batch.first_line, "POST /v1/publish HTTP/1.1");
-        assert_eq!(batch.content_type.as_deref(), Some("application/x-ndjson"));
+    for sent in &sent {
+        assert_eq!((sent.instance, sent.draft.topic.as_str()), (Instance::Events, "lines"));
     }
     assert!(
-        batches.len() < sent.len(),
-        "lines that are available together are sent with one request"
+        frames.len() < sent.len(),
+        "lines that are available together share a frame"
     );
 }
 
@@ -82,7 +68,7 @@ fn each_line_is_a_message_with_the_detected_content_type() {
 fn the_lines_of_a_file_are_published_at_the_given_rate() {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(b"one\ntwo\nthree\n").unwrap();
-    let (url, script) = FakeNode::run(|listener| answer_batches(listener, |_| PUBLISHED));
+    let (url, script) = FakeNode::run(|listener| answer_frames(listener, FakeSocket::publish));
     let file = file.path().display();
     let publish = format!("--node {url} pub events lines --lines {file} --rate 5 --format json");
     let began = Instant::now();
@@ -94,7 +80,7 @@ fn the_lines_of_a_file_are_published_at_the_given_rate() {
 /// A file that a spreadsheet has saved as Windows-1252.
 #[test]
 fn text_in_another_encoding_is_reported_once_with_its_line() {
-    let (url, script) = FakeNode::run(|listener| answer_batches(listener, |_| PUBLISHED));
+    let (url, script) = FakeNode::run(|listener| answer_frames(listener, FakeSocket::publish));
     let run = publish_lines(&url, b"\xEF\xBB\xBF{}\n{\"name\":\"J\xF6rg\"}\nJ\xF6rg\n");
     script.join().unwrap();
     check(&run, 0, r#"{"published":3,"failed":0}"#);
@@ -108,28 +94,29 @@ fn text_in_another_encoding_is_reported_once_with_its_line() {
 #[test]
 fn the_counts_are_correct_if_the_node_dies_during_a_batch() {
     let (url, script) = FakeNode::run(|listener| {
-        let mut connection = accept(listener);
-        let batch = read_request(&mut connection).unwrap();
+        let mut socket = FakeSocket::accept(listener);
+        let mut first = Vec::new();
+        while first.len() < 6 {
+            first.extend(socket.receive().unwrap());
+        }
         // All messages are read, but only five are answered.
-        let response = format!("{PUBLISHED}\n").repeat(5);
-        let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
-        let sent = format!("{head}{:x}\r\n{response}\r\n", response.len());
-        connection.get_mut().write_all(sent.as_bytes()).unwrap();
-        drop(connection);
+        first[..5].iter().for_each(|sent| socket.publish(sent));
+        let taken = first.len() + socket.hang_up().len();
         // The node that takes its place does not know the outcome of the others.
-        let mut connection = accept(listener);
-        let repeated = read_request(&mut connection).unwrap();
-        assert!(repeated.first_line.contains("first_attempt="), "{repeated:?}");
-        let refusal = r#"{"error":"unknown","reason":"unknown_outcome"}"#;
-        respond(&mut connection, "409 Conflict", refusal);
-        messages(&batch).len()
+        let repeated = answer_frames(listener, |socket, sent| {
+            socket.refuse(sent, 409, "unknown_outcome", "unknown")
+        });
+        let repeated = Vec::from_iter(repeated.iter().flatten());
+        assert!(repeated[0].is_repeated && repeated[0].number == 5, "{:?}", repeated[0]);
+        assert!(5 + repeated.len() >= taken);
+        5 + repeated.len()
     });
     let mut command = bellwether(&words(&format!("--node {url} {LINES} --no-reconnect")));
     let run = Run::with_input(&mut command, "line\n".repeat(100_000).as_bytes());
     let taken = script.join().unwrap();
-    assert!(taken > 5 && taken < 100_000, "{taken}");
+    assert_eq!(taken, 100_000);
     check(&run, 1, &format!(r#"{{"published":5,"failed":{}}}"#, taken - 5));
-    assert!(run.stderr.contains(&format!("the node at {url} is gone")), "{run:?}");
+    assert!(run.stderr.contains("line 6: the node refused: unknown"), "{run:?}");
 }
 
 #[test]
@@ -144,9 +131,9 @@ fn without_reconnecting_a_node_that_dies_while_the_input_pauses_ends_the_run() {
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(b"one\n").unwrap();
     let script = node.run_script(|listener| {
-        let mut connection = accept(listener);
-        let batch = read_request(&mut connection).unwrap();
-        respond(&mut connection, "200 OK", &batch_response(&batch, |_| PUBLISHED));
+        let mut socket = FakeSocket::accept(listener);
+        let sent = socket.receive().unwrap();
+        socket.publish(&sent[0]);
     });
     script.join().unwrap();
     // The standard input of the program is still open, but idle.
@@ -158,37 +145,41 @@ fn without_reconnecting_a_node_that_dies_while_the_input_pauses_ends_the_run() {
 #[test]
 fn a_refused_line_is_counted_and_the_others_are_published() {
     let (url, script) = FakeNode::run(|listener| {
-        answer_batches(listener, |message| match message["text"] == "bad" {
-            true => r#"{"line":7,"error":"no good","reason":"bad_json"}"#,
-            false => PUBLISHED,
+        answer_frames(listener, |socket, sent| match sent.draft.payload == b"bad" {
+            true => socket.refuse(sent, 400, "bad_json", "no good"),
+            false => socket.publish(sent),
         })
     });
-    let run = publish_lines(&url, b"good\nbad\ngood\n");
+    let run = publish_lines(&url, b"good\n\n \nbad\ngood\n");
     script.join().unwrap();
     check(&run, 1, r#"{"published":2,"failed":1}"#);
-    assert!(run.stderr.contains("line 2: the node refused: no good"), "{run:?}");
+    assert!(run.stderr.contains("line 4: the node refused: no good"), "{run:?}");
     assert!(run.stderr.contains("1 of 3 lines were not published"), "{run:?}");
 }
 
 #[test]
 fn a_line_without_buffer_space_or_confirmation_fails_and_the_others_are_published() {
     let (url, script) = FakeNode::run(|listener| {
-        answer_batches(listener, |message| match message["text"].as_str() {
-            Some("no capacity") => r#"{"line":2,"error":"there was no capacity within 5 s","reason":"no_room"}"#,
-            Some("lonely") => r#"{"line":3,"error":"2 peers are to confirm, but 1 want it","reason":"too_few_peers"}"#,
-            Some("late") => {
-                r#"{"id":"events/a/1/2","confirmed":0,"required":1,"peers":[{"node":"b","outcome":"timed_out"}]}"#
-            }
-            _ => r#"{"id":"events/a/1/1","confirmed":1,"required":1,"peers":[{"node":"b","outcome":"confirmed"}]}"#,
+        let receipt = |sent: &Sent, confirmed: u8, outcome: &str| {
+            json!({
+                "op": "receipt", "number": sent.number, "id": "events/a/1/2",
+                "confirmed": confirmed, "required": 1, "peers": [{"node": "b", "outcome": outcome}],
+            })
+        };
+        answer_frames(listener, |socket, sent| match &sent.draft.payload[..] {
+            b"no capacity" => socket.refuse(sent, 503, "no_room", "there was no capacity within 5 s"),
+            b"lonely" => socket.refuse(sent, 409, "too_few_peers", "2 peers are to confirm, but 1 want it"),
+            b"late" => socket.say(&receipt(sent, 0, "timed_out")),
+            _ => socket.say(&receipt(sent, 1, "confirmed")),
         })
     });
     let options = "--wait 5 --confirm 2 --confirm-within 3";
     let mut command = bellwether(&words(&format!("--node {url} {LINES} {options}")));
     let run = Run::with_input(&mut command, "good\nno capacity\nlonely\nlate\ngood\n");
-    for batch in script.join().unwrap() {
+    for Sent { options, .. } in script.join().unwrap().iter().flatten() {
         assert_eq!(
-            batch.first_line,
-            "POST /v1/publish?wait=5&confirm=2&confirm_within=3 HTTP/1.1"
+            (options.wait, options.confirm, options.confirm_within),
+            (Some(5), Some(Confirm::Peers(2)), Some(3))
         );
     }
     check(&run, 1, r#"{"published":2,"failed":3}"#);

@@ -1,5 +1,7 @@
 use std::process::{Child, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::program::node::RunningNode;
 use crate::program::run::{Run, bellwether, lines_of, run, words};
 
@@ -73,6 +75,32 @@ fn a_queue_group_replies_once_and_other_subscribers_each() {
     let one = run(&words(&request));
     assert_eq!((one.code, one.stdout.as_str()), (Some(1), "answer\n"), "{one:?}");
     assert!(one.stderr.contains("1 of 2 replies arrived within 500 ms"), "{one:?}");
+}
+
+#[test]
+fn at_sigterm_the_requests_that_were_received_are_answered() {
+    let node = RunningNode::start();
+    let folder = tempfile::tempdir().unwrap();
+    let [begun, go_on] = ["begun", "go-on"].map(|name| folder.path().join(name));
+    let script = format!(
+        "touch {}; until test -e {}; do sleep 0.05; done; cat",
+        begun.display(),
+        go_on.display()
+    );
+    let mut reply = RunningReply::start(&node, &["events", "slow", "--command", &script]);
+    std::thread::scope(|scope| {
+        let asking = scope.spawn(|| ask(&node, &["events", "slow", "under way"]));
+        while !begun.exists() {
+            assert!(!asking.is_finished());
+            std::thread::yield_now();
+        }
+        kill_process(Pid::from_child(&reply.0), Signal::TERM).unwrap();
+        while node.run(&words("subscribers events")).output().contains("slow") {}
+        ask(&node, &["events", "slow", "new"]).expect_failure(1, &["no responders"]);
+        std::fs::write(&go_on, "").unwrap();
+        assert_eq!(asking.join().unwrap().output(), "under way\n");
+    });
+    assert!(reply.0.wait().unwrap().success());
 }
 
 #[test]

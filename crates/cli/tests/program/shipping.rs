@@ -4,10 +4,11 @@ use std::io::Write;
 use std::process::{Child, Stdio};
 
 use bellwether_tests::Lab;
+use bellwether_tests::fake_socket::FakeSocket;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::program::fake_node::{FakeNode, accept, read_request, respond};
+use crate::program::fake_node::FakeNode;
 use crate::program::node::RunningNode;
 use crate::program::run::{Run, bellwether, lines_of, words};
 
@@ -98,11 +99,11 @@ fn a_shipper_repeats_a_line_after_each_refusal_that_can_pass() {
         ("too_large", "0 published"),
     ] {
         let (url, script) = FakeNode::run(move |listener| {
-            let mut connection = accept(listener);
-            let mut answer = format!(r#"{{"line":1,"error":"no","reason":"{reason}"}}"#);
-            while read_request(&mut connection).is_some() {
-                respond(&mut connection, "200 OK", &format!("{answer}\n"));
-                answer = r#"{"id":"events/a/1/1"}"#.to_owned();
+            let mut socket = FakeSocket::accept(listener);
+            let first = socket.receive().unwrap();
+            socket.refuse(&first[0], 409, reason, "no");
+            while let Some(repeated) = socket.receive() {
+                socket.publish(&repeated[0]);
             }
         });
         let mut command = bellwether(&words(&format!("--node {url} pub events t --lines - --keep-trying")));

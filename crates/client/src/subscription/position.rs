@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use bellwether_bus::Cursor;
 use bytes::Bytes;
 
-use crate::beginning::{Beginning, Cursor};
+use crate::beginning::Beginning;
 use crate::delivery::Continuation;
 use crate::events::Event;
 

@@ -1,20 +1,20 @@
-//! Many messages with one request: the request, and the outcome of each message.
+//! Many messages at once: what is sent, and the outcome of each message.
 
+use std::io::Write;
+use std::net::TcpListener;
 use std::time::Duration;
 
 use bellwether_client::{
-    Assurance, Client, Confirm, ContentType, Draft, Headers, Instance, NodeId, PublishError, Topic,
+    Assurance, Batch, CallError, Client, Confirm, ContentType, Draft, Headers, Instance, NodeId, Options, PublishError,
+    Topic,
 };
-use tokio::io::AsyncWriteExt;
+use bellwether_tests::deadline::SOON;
+use bellwether_tests::fake_socket::FakeSocket;
+use serde_json::json;
+use tokio::task::JoinHandle;
 
-use crate::script::{Script, answer, first_line, request};
+use crate::script::answer;
 use crate::test_mesh::{TestMesh, draft, next_message, payloads, soon, subscribe};
-
-const NDJSON: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n";
-
-fn chunk(text: &str) -> String {
-    format!("{:x}\r\n{text}\r\n", text.len())
-}
 
 fn events(drafts: impl IntoIterator<Item = Draft>) -> Vec<(Instance, Draft)> {
     drafts.into_iter().map(|draft| (Instance::Events, draft)).collect()
@@ -27,40 +27,53 @@ fn nameless() -> Draft {
     nameless
 }
 
+/// Runs a script on a thread of its own. Its listener is closed when it ends.
+fn scripted<T: Send + 'static>(
+    options: Options,
+    script: impl FnOnce(&TcpListener) -> T + Send + 'static,
+) -> (Client, JoinHandle<T>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = options.client(format!("http://{}", listener.local_addr().unwrap()));
+    (client.unwrap(), tokio::task::spawn_blocking(move || script(&listener)))
+}
+
+async fn publish(client: &Client, payloads: &[&str]) -> Batch {
+    let drafts = payloads.iter().map(|payload| draft("t", *payload));
+    soon(client.publish_batch(&events(drafts), &Assurance::default())).await
+}
+
+fn seqs(batch: &Batch) -> Vec<u64> {
+    Vec::from_iter(batch.outcomes.iter().map(|outcome| outcome.as_ref().unwrap().id.seq))
+}
+
 #[tokio::test]
-async fn a_batch_is_one_request_with_a_line_for_each_message() {
-    let (script, client) = Script::bind(Client::options()).await;
-    let response =
-        "{\"id\":\"events/a/17/1\"}\n{\"id\":\"alerts/a/17/1\"}\n{\"id\":\"events/a/17/2\"}\n{\"done\":{}}\n";
-    let server = script.answering(vec![answer("200 OK", response)]);
+async fn a_batch_has_all_fields_of_its_messages_and_its_options() {
+    let (client, script) = scripted(Client::options(), |listener| {
+        let mut socket = FakeSocket::accept(listener);
+        let sent = socket.receive().unwrap();
+        sent.iter().for_each(|each| socket.publish(each));
+        sent
+    });
     let mut headers = Headers::default();
     headers.push("Trace-Id", "17").unwrap();
     let full = Draft::new(Topic::new("t").unwrap(), "e")
-        .json(r#"{"n": 1.0}"#)
+        .json("{\n}")
         .originating_node(NodeId::new("b").unwrap())
         .correlation_id("c")
         .reply_to("events/answers:7")
         .headers(headers);
-    let lines = Draft::new(Topic::new("t").unwrap(), "message").json("{\n}");
-    let messages = [
-        (Instance::Events, draft("t", "é\n")),
-        (Instance::Alerts, full),
-        (Instance::Events, lines),
-    ];
+    let messages = [(Instance::Events, draft("t", "é\n")), (Instance::Alerts, full)];
     let assurance = Assurance::default().confirm(Confirm::All);
     let batch = client.publish_batch(&messages, &assurance).await;
-    assert!(batch.failure.is_none() && batch.outcomes.len() == 3, "{batch:?}");
-    let requests = server.await.unwrap();
-    assert_eq!(first_line(&requests[0]), "POST /v1/publish?confirm=all HTTP/1.1");
-    let body: Vec<&str> = requests[0].split("\r\n\r\n").nth(1).unwrap().lines().collect();
-    assert_eq!(
-        body,
-        [
-            r#"{"instance":"events","topic":"t","event":"tag","text":"é\n","schema_version":1}"#,
-            r#"{"instance":"alerts","topic":"t","event":"e","payload":{"n": 1.0},"originating_node":"b","correlation_id":"c","schema_version":1,"headers":{"Trace-Id":"17"},"reply_to":"events/answers:7"}"#,
-            r#"{"instance":"events","topic":"t","payload_base64":"ewp9","content_type":"application/json","schema_version":1}"#,
-        ]
-    );
+    let ids = batch
+        .outcomes
+        .iter()
+        .map(|outcome| outcome.as_ref().unwrap().id.to_string());
+    assert_eq!(Vec::from_iter(ids), ["events/a/17/1", "alerts/a/17/2"]);
+    let sent = script.await.unwrap();
+    assert!(sent.iter().all(|sent| sent.options.confirm == Some(Confirm::All)));
+    let sent = Vec::from_iter(sent.into_iter().map(|sent| (sent.instance, sent.draft)));
+    assert_eq!(format!("{sent:?}"), format!("{messages:?}"));
 }
 
 #[tokio::test]
@@ -130,23 +143,18 @@ async fn many_messages_arrive_in_their_order() {
 /// The outcome is known for every message that was answered, and ambiguous for the rest.
 #[tokio::test]
 async fn a_lost_connection_leaves_the_remaining_outcomes_unknown() {
-    let (script, client) = Script::bind(Client::options().repeat_within(Duration::ZERO)).await;
-    let server = tokio::spawn(async move {
-        let mut stream = script.accept().await;
-        let asked = request(&mut stream).await.unwrap();
-        let response = [
-            NDJSON.to_owned(),
-            chunk("{\"id\":\"events/a/17/1\"}\n{\"line\":2,\"error\":\"no\",\"reason\":\"denied\"}\n{\"id\":\"eve"),
-        ];
-        stream.write_all(response.concat().as_bytes()).await.unwrap();
-        asked
+    let (client, script) = scripted(Client::options().repeat_within(Duration::ZERO), |listener| {
+        let mut socket = FakeSocket::accept(listener);
+        let sent = socket.receive().unwrap();
+        socket.publish(&sent[0]);
+        socket.refuse(&sent[1], 403, "denied", "no");
     });
-    let drafts = ["one", "two", "three", "four"].map(|payload| draft("t", payload));
-    let batch = soon(client.publish_batch(&events(drafts), &Assurance::default())).await;
-    server.await.unwrap();
+    let batch = publish(&client, &["one", "two", "three", "four"]).await;
+    script.await.unwrap();
     assert_eq!(batch.outcomes.len(), 2, "{batch:?}");
     assert_eq!(batch.outcomes[0].as_ref().unwrap().id.to_string(), "events/a/17/1");
     let refused = batch.outcomes[1].as_ref().unwrap_err();
+    assert!(matches!(refused.call(), Some(CallError::Refused { status: 200, .. })));
     assert!(!refused.may_heal() && refused.to_string().contains("no"), "{refused}");
     let failure = batch.failure.unwrap();
     assert!(
@@ -159,71 +167,102 @@ async fn a_lost_connection_leaves_the_remaining_outcomes_unknown() {
 #[tokio::test]
 async fn a_long_batch_goes_on_after_each_lost_connection() {
     const WITHIN: Duration = Duration::from_millis(500);
-    let (script, client) = Script::bind(Client::options().repeat_within(WITHIN)).await;
-    let server = tokio::spawn(async move {
-        for (seq, end) in [(1, ""), (2, ""), (3, "0\r\n\r\n")] {
-            let mut stream = script.accept().await;
-            request(&mut stream).await.unwrap();
-            tokio::time::sleep(WITHIN).await;
-            let line = chunk(&format!("{{\"id\":\"events/a/17/{seq}\"}}\n"));
-            let response = format!("{NDJSON}{line}{end}");
-            stream.write_all(response.as_bytes()).await.unwrap();
-        }
+    let (client, script) = scripted(Client::options().repeat_within(WITHIN), |listener| {
+        [(); 3].map(|()| {
+            let mut socket = FakeSocket::accept(listener);
+            let sent = socket.receive().unwrap();
+            std::thread::park_timeout(WITHIN);
+            socket.publish(&sent[0]);
+            (sent.len(), sent[0].is_repeated)
+        })
     });
-    let drafts = ["one", "two", "three"].map(|payload| draft("t", payload));
-    let batch = soon(client.publish_batch(&events(drafts), &Assurance::default())).await;
+    let batch = publish(&client, &["one", "two", "three"]).await;
     assert!(batch.failure.is_none(), "{batch:?}");
-    let seqs: Vec<u64> = batch
-        .outcomes
-        .iter()
-        .map(|outcome| outcome.as_ref().unwrap().id.seq)
-        .collect();
-    assert_eq!(seqs, [1, 2, 3]);
-    server.await.unwrap();
+    assert_eq!(seqs(&batch), [1, 2, 3]);
+    assert_eq!(script.await.unwrap(), [(3, false), (2, true), (1, true)]);
+}
+
+/// A new epoch could not say what became of a repeated message.
+#[tokio::test]
+async fn what_a_stopping_node_has_not_published_is_sent_as_new() {
+    let (client, script) = scripted(Client::options().repeat_within(SOON), |listener| {
+        let mut refusing = FakeSocket::accept(listener);
+        let sent = refusing.receive().unwrap();
+        refusing.publish(&sent[0]);
+        refusing.refuse(&sent[1], 503, "stopping", "it stops");
+        let mut leaving = FakeSocket::accept(listener);
+        let second = leaving.receive().unwrap();
+        leaving.publish(&second[0]);
+        leaving.say(&json!({"op": "bye"}));
+        let mut staying = FakeSocket::accept(listener);
+        let third = staying.receive().unwrap();
+        staying.publish(&third[0]);
+        Vec::from_iter(second.iter().chain(&third).map(|sent| (sent.number, sent.is_repeated)))
+    });
+    assert_eq!(seqs(&publish(&client, &["one", "two", "three"]).await), [1, 2, 3]);
+    assert_eq!(script.await.unwrap(), [(1, false), (2, false), (2, false)]);
 }
 
 #[tokio::test]
-async fn an_incomplete_answer_is_an_ambiguous_failure() {
-    for (response, known) in [
-        ("{\"done\":{}}\n", 0),
-        ("{\"id\":\"events/a/17/1\"}\nhello\n", 1),
-        ("{\"id\":\"events/a/17/1\"}\n{\"done\":{}}\n", 1),
-        (
-            "{\"id\":\"events/a/17/1\"}\n{\"error\":\"gone\",\"reason\":\"unauthenticated\"}\n",
-            1,
-        ),
-    ] {
-        let (script, client) = Script::bind(Client::options()).await;
-        let server = script.answering(vec![answer("200 OK", response)]);
-        let drafts = ["one", "two"].map(|payload| draft("t", payload));
-        let batch = client.publish_batch(&events(drafts), &Assurance::default()).await;
-        server.await.unwrap();
-        assert_eq!(batch.outcomes.len(), known, "{response}");
-        assert!(
-            matches!(batch.failure, Some(PublishError::Ambiguous { .. })),
-            "{response}: {batch:?}"
-        );
+async fn an_invalid_answer_or_none_is_an_ambiguous_failure() {
+    for (last, words) in [(Some(json!("hello")), "an invalid frame"), (None, "has not answered")] {
+        let options = Client::options().answer_timeout(Duration::from_secs(2));
+        let (client, script) = scripted(options, move |listener| {
+            let mut socket = FakeSocket::accept(listener);
+            let sent = socket.receive().unwrap();
+            socket.publish(&sent[0]);
+            last.iter().for_each(|frame| socket.say(frame));
+            assert!(socket.receive().is_none());
+        });
+        let batch = publish(&client, &["one", "two"]).await;
+        script.await.unwrap();
+        assert_eq!(seqs(&batch), [1]);
+        let failure = batch.failure.unwrap();
+        assert!(matches!(failure, PublishError::Ambiguous { .. }), "{failure}");
+        assert!(failure.to_string().contains(words), "{failure}");
     }
 }
 
 #[tokio::test]
-async fn a_batch_refused_as_a_whole_is_not_published() {
-    let (script, client) = Script::bind(Client::options().repeat_within(Duration::ZERO)).await;
-    let server = script.answering(vec![answer(
-        "503 Service Unavailable",
-        r#"{"error":"it stops","reason":"stopping"}"#,
-    )]);
-    let batch = client
-        .publish_batch(&events([draft("t", "one")]), &Assurance::default())
-        .await;
-    server.await.unwrap();
-    assert!(batch.outcomes.is_empty());
-    let failure = batch.failure.unwrap();
+async fn a_batch_without_a_socket_is_not_published_and_names_the_remedy() {
+    let old_node = "HTTP/1.1 101 \r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n".to_owned();
+    let stopping = answer("503 Service Unavailable", r#"{"error":"it stops","reason":"stopping"}"#);
+    for (response, words, may_heal) in [
+        (old_node, "upgrade the node first", false),
+        (
+            answer("426 Upgrade Required", "{}"),
+            "does not pass WebSockets on",
+            false,
+        ),
+        (stopping, "it stops", true),
+    ] {
+        // Only a node that is stopping is worth a wait.
+        let within = if may_heal { Duration::ZERO } else { Duration::MAX };
+        let (client, script) = scripted(Client::options().repeat_within(within), move |listener| {
+            FakeSocket::accept_request(listener).write_all(response.as_bytes())
+        });
+        let batch = publish(&client, &["one"]).await;
+        script.await.unwrap().unwrap();
+        assert!(batch.outcomes.is_empty());
+        let failure = batch.failure.unwrap();
+        assert!(matches!(failure, PublishError::NotPublished { .. }), "{failure}");
+        assert!(
+            failure.to_string().contains(words) && failure.may_heal() == may_heal,
+            "{failure}"
+        );
+        // Without messages, nothing is sent.
+        let batch = publish(&client, &[]).await;
+        assert!(batch.outcomes.is_empty() && batch.failure.is_none());
+    }
+}
+
+#[tokio::test]
+async fn a_batch_fails_at_once_if_there_is_no_node() {
+    let (client, script) = scripted(Client::options().repeat_within(Duration::MAX), |_| {});
+    script.await.unwrap();
+    let failure = publish(&client, &["one"]).await.failure.unwrap();
     assert!(
-        matches!(failure, PublishError::NotPublished { .. }) && failure.may_heal(),
+        matches!(failure.call(), Some(CallError::Unreachable { .. })),
         "{failure}"
     );
-    // Without messages, no request is sent.
-    let batch = client.publish_batch(&[], &Assurance::default()).await;
-    assert!(batch.outcomes.is_empty() && batch.failure.is_none());
 }

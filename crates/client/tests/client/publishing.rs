@@ -185,7 +185,7 @@ async fn every_message_is_published_once_over_a_connection_that_breaks() {
     let a = mesh
         .start_at("a", any, any, &[], |events| events.storage = Storage::Disk)
         .await;
-    let proxy = CuttingProxy::start(a.addr, vec![1, 1, 20, 400, 5_000]).await;
+    let proxy = CuttingProxy::start(a.addr, vec![1, 1, 20, 400, 700]).await;
     let client = Client::connect(proxy.url.clone()).await.unwrap();
     let one = soon(client.publish(Instance::Events, &draft("t", "one")))
         .await

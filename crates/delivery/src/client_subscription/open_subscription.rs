@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bellwether::subscriptions::{GapCause, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
+use bellwether::subscriptions::{Drain, GapCause, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
 use bellwether::{Delivery, Instance, MemoryPool, Node, Pattern, ReplayFrom, SubscribeError, Subscription};
 use bellwether_access::{Caller, Denied, Held, Permit, Session};
 use bellwether_message::Source;
@@ -55,6 +55,8 @@ pub(super) struct OpenSubscription {
     queue_members: Option<Box<QueueMembers>>,
     /// Set for a user: what all its replays hold.
     memory_of_user: Option<Arc<MemoryPool>>,
+    /// Set once it takes no new messages.
+    drain: Option<Box<Drain>>,
     _permits: Vec<Permit>,
     _patterns_of_user: Option<[Held; 2]>,
 }
@@ -148,6 +150,7 @@ impl OpenSubscription {
             stall: Stall::default(),
             queue_members,
             memory_of_user: user.map(|user| user.replay_memory),
+            drain: None,
             _permits: permits,
             _patterns_of_user: patterns_of_user,
         };
@@ -205,6 +208,16 @@ impl OpenSubscription {
     /// The resume token after the last delivery, if the position is tracked and has one.
     pub(super) fn token(&mut self) -> Option<&mut ResumeToken> {
         self.cursor.as_mut()?.token()
+    }
+
+    /// See [`ClientSubscription::drain`](super::ClientSubscription::drain).
+    pub(super) fn drain(&mut self) {
+        let begin = || Box::new(Drain::begin(&self.node, &self.subscriptions));
+        self.drain.get_or_insert_with(begin);
+    }
+
+    pub(super) fn is_drained(&mut self, context: &mut Context<'_>) -> bool {
+        (self.drain.as_mut()).is_some_and(|drain| drain.is_over(&self.subscriptions, context))
     }
 
     /// The next event. Deliveries are only taken if `may_deliver`.
@@ -316,6 +329,9 @@ impl OpenSubscription {
                 Poll::Ready(Some(delivery)) => {
                     if let Some(cursor) = &mut self.cursor {
                         cursor.record(&delivery, self.taken_in_turn == 0, &self.subscriptions, &self.node);
+                    }
+                    if let Some(drain) = &mut self.drain {
+                        drain.on_delivered();
                     }
                     self.is_disconnected |=
                         matches!(&delivery, Delivery::Gap(gap) if gap.cause == GapCause::Disconnected);

@@ -45,7 +45,7 @@ pub(super) struct Usage {
     used_turns: u32,
     floods: bool,
     talks: bool,
-    may_join_node: bool,
+    pub(super) may_join_node: bool,
     /// Whether it is among the clients that leave the first thread of a busy node.
     is_spread: bool,
 }

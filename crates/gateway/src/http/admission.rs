@@ -36,7 +36,7 @@ pub(crate) fn admit(node: &Node, class: Class, beyond: Option<usize>) -> Result<
     match beyond {
         _ if class.may_use_reserve => Ok(()),
         Some(places) => Err(too_many_connections(places)),
-        None if class.stays => admit_subscriber(node),
+        None if class.stays && !class.subscribes_later => admit_subscriber(node),
         None => Ok(()),
     }
 }

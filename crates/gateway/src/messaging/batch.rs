@@ -1,11 +1,12 @@
 //! `POST /v1/publish` with lines of JSON: many messages in one request, each answered by a line. The manual
 //! (`reference/http.md`) describes the lines.
 //!
-//! Memory holds only the current line, the messages that wait for confirmations, and the answers that the client has
+//! Memory holds only the current lines, the messages that wait for confirmations, and the answers that the client has
 //! not [read](unread) yet, so a body may have any length. An idle client may stay as long as its connection.
 
 mod unread;
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,8 +15,12 @@ use std::task::{Context, Poll};
 use axum::body::{Body, HttpBody};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use bellwether::publishing::{NumberedKeys, Wakeups};
 use bellwether_access::Caller;
-use bellwether_delivery::{Outcome, PendingPublishes, Publication, PublishOptions, PublishReceipt, Reason, Refusal};
+use bellwether_delivery::{
+    Alike, Outcome, PendingPublishes, Publication, PublishOptions, PublishReceipt, Reason, Refusal,
+};
+use bellwether_message::socket::MAX_RUN_MESSAGES;
 use bellwether_text::{Line, Lines};
 use bytes::Bytes;
 use serde::Serialize;
@@ -34,6 +39,8 @@ use crate::messaging::shared_headers::SharedHeaders;
 const CHUNK_BYTES: usize = 16 * 1024;
 /// Clients send bodies of up to this size whether the node reads them or not: the kernel has buffers for them.
 const ALWAYS_SENT_BYTES: u64 = 32 * 1024;
+/// Lines are parsed ahead up to this size, so that those which are alike are published together.
+const PARSED_BYTES: usize = 16 * 1024;
 /// Maximum length of `ref`.
 const MAX_REF_BYTES: usize = 128;
 /// Header of a client whose lines wait at its rate limit. If it sent refused lines again, they would lose their order.
@@ -62,6 +69,7 @@ pub(crate) fn publish(
         unread_bytes: Arc::default(),
         slows_down,
         held_back: None,
+        parsed: VecDeque::new(),
         defaults,
         headers,
         pending: PendingPublishes::default(),
@@ -92,14 +100,16 @@ struct Batch {
     slows_down: bool,
     /// The next message, while it waits for the client's rate.
     held_back: Option<(Pin<Box<Sleep>>, Label, Publication)>,
-    pending: PendingPublishes<Label>,
+    parsed: VecDeque<(Label, Result<Publication, Refusal>)>,
+    /// Messages that were published together have one outcome, with the id of the first.
+    pending: PendingPublishes<Vec<Label>>,
     tally: Tally,
     /// Why the rest of the lines is not published.
     refusal: Option<Refusal>,
 }
 
 /// How the client identifies a message.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Label {
     line: u64,
     reference: Option<String>,
@@ -130,8 +140,13 @@ impl Items for Batch {
     /// Publishes available lines and writes finished answers.
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
         while out.chunk.has_room(CHUNK_BYTES) && !out.has_ended && !out.turn.is_over() {
-            if let Poll::Ready((label, outcome)) = self.pending.poll_first(context) {
-                self.answer(label, &outcome, out);
+            if let Poll::Ready((labels, mut outcome)) = self.pending.poll_first(context) {
+                for label in labels {
+                    self.answer(label, &outcome, out);
+                    if let Ok(PublishReceipt { id: Some(id), .. }) = &mut outcome {
+                        id.seq += 1;
+                    }
+                }
                 continue;
             }
             if self.pending.poll_capacity(context).is_pending() {
@@ -148,11 +163,14 @@ impl Items for Batch {
                 self.start(label, Ok(publication), out, context);
                 continue;
             }
-            if let Some((number, line)) = self.lines.next_line() {
-                let is_blank = matches!(&line, Line::Whole(text) if text.trim_ascii().is_empty());
-                if !is_blank {
-                    self.publish_line(number, line, out, context);
-                }
+            if self.start_together(out) {
+                continue;
+            }
+            if let Some((label, publication)) = self.parsed.pop_front() {
+                self.start(label, publication, out, context);
+                continue;
+            }
+            if self.parse_lines(out) {
                 continue;
             }
             self.update_share();
@@ -192,12 +210,62 @@ impl Items for Batch {
 }
 
 impl Batch {
-    fn publish_line(&mut self, number: u64, line: Line, out: &mut Output, context: &mut Context<'_>) {
-        let mut reference = None;
-        out.turn.count(match &line {
-            Line::Whole(text) => text.len(),
-            Line::TooLong { .. } | Line::Malformed => 0,
+    /// Parses some of the lines that have arrived. False if there are none.
+    fn parse_lines(&mut self, out: &mut Output) -> bool {
+        let mut bytes = 0;
+        for count in 0..MAX_RUN_MESSAGES {
+            let Some((number, line)) = (bytes < PARSED_BYTES).then(|| self.lines.next_line()).flatten() else {
+                return count > 0;
+            };
+            let length = match &line {
+                Line::Whole(text) if text.trim_ascii().is_empty() => continue,
+                Line::Whole(text) => text.len(),
+                Line::TooLong { .. } | Line::Malformed => 0,
+            };
+            bytes += length;
+            out.turn.count(length);
+            self.parse_line(number, line);
+        }
+        true
+    }
+
+    /// Publishes the next lines together, if they are alike and need no wait.
+    fn start_together(&mut self, out: &Output) -> bool {
+        let [(first, Ok(model)), (_, Ok(second)), ..] = &*self.parsed.make_contiguous() else {
+            return false;
+        };
+        // For any other key, the node has to ask its peers.
+        let is_new = model.assurance.request_key.is_none() || model.assurance.is_first_attempt(&model.draft);
+        let Some(number) = u32::try_from(first.line)
+            .ok()
+            .filter(|_| is_new && second.is_like(model))
+        else {
+            return false;
+        };
+        let mut own_model = model.clone();
+        let lines = self.parsed.iter().zip(u64::from(number)..);
+        let payloads = lines.map_while(|((label, publication), expected)| {
+            let model = self.parsed.front()?.1.as_ref().ok()?;
+            let next = publication
+                .as_ref()
+                .ok()
+                .filter(|next| label.line == expected && next.is_like(model))?;
+            Some(&next.draft.payload[..])
         });
+        let alike = Alike {
+            payloads,
+            is_detected: false,
+            keys: self.headers.key().map(|prefix| NumberedKeys { prefix, first: number }),
+        };
+        let labels = |count| Vec::from_iter(self.parsed.iter().take(count).map(|(label, _)| label.clone()));
+        let client = (&self.api.node, &**out.watch.session());
+        let count = (self.pending).start_together(labels, &mut own_model, alike, client, &mut Wakeups::default());
+        self.parsed.drain(..count);
+        count > 0
+    }
+
+    fn parse_line(&mut self, number: u64, line: Line) {
+        let mut reference = None;
         let publication = match line {
             Line::TooLong { limit } => {
                 let words = format!("the line has more than {limit} bytes, which is this node's maximum");
@@ -220,7 +288,7 @@ impl Batch {
             line: number,
             reference,
         };
-        self.start(label, publication, out, context);
+        self.parsed.push_back((label, publication));
     }
 
     fn start(
@@ -235,7 +303,7 @@ impl Batch {
         let wait = slowed.map(|next| session.time_until(next.draft.payload.len(), node.uptime()));
         match (publication, wait) {
             (Ok(next), Some(wait)) if !wait.is_zero() => self.held_back = Some((Box::pin(sleep(wait)), label, next)),
-            (publication, _) => self.pending.start(context, label, publication, node, session),
+            (publication, _) => self.pending.start(context, vec![label], publication, node, session),
         }
     }
 

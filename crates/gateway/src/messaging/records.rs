@@ -4,16 +4,15 @@
 //! 200 only if nothing could be gained by a repetition, and some record was published.
 
 use std::future::poll_fn;
-use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::Instance;
 use bellwether::messages::ContentType;
-use bellwether_delivery::{Outcome, PendingPublishes, Publication, Reason, Refusal, SessionWatch, Turn};
+use bellwether::publishing::Wakeups;
+use bellwether_delivery::{Alike, Outcome, PendingPublishes, Publication, Reason, Refusal, SessionWatch, Turn};
 use bellwether_text::{Line, Lines, marked_text};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -72,11 +71,10 @@ pub(crate) struct Records<'a> {
     api: &'a Api,
     client: &'a Client,
     headers: SharedHeaders,
-    pending: PendingPublishes<u64>,
+    /// Each with the number of its first record, and how many they are.
+    pending: PendingPublishes<(u64, usize)>,
     turn: Turn,
     tally: Tally,
-    /// The seqs on `events` that were published together, if a spool has yet to write some.
-    unwritten: Option<RangeInclusive<u64>>,
 }
 
 /// Publishes the records of a body in order, each like `model`.
@@ -123,7 +121,6 @@ impl<'a> Records<'a> {
             pending: PendingPublishes::default(),
             turn: Turn::new(TURN_RECORDS),
             tally: Tally::default(),
-            unwritten: None,
         }
     }
 
@@ -227,15 +224,28 @@ impl<'a> Records<'a> {
     }
 
     fn publish_together(&mut self, model: &Publication, run: &[(u64, ContentType, Bytes)]) -> usize {
-        // The first record goes alone. If the client is refused, the node would otherwise count each refusal twice.
-        if self.tally.published == 0 || !self.pending.is_empty() || !self.headers.is_empty() {
+        let Some((_, content_type, _)) = run.first().filter(|_| self.headers.is_empty()) else {
             return 0;
+        };
+        let mut model = model.clone();
+        model.draft.content_type = content_type.clone();
+        let mut wakeups = Wakeups::default();
+        let mut published = 0;
+        while let Some(rest @ [(number, ..), ..]) = run.get(published..)
+            && !self.pending.is_full()
+        {
+            let of_one_type = rest.iter().take_while(|(_, its_type, _)| its_type == content_type);
+            let alike = Alike {
+                payloads: of_one_type.map(|(.., payload)| &payload[..]),
+                is_detected: true,
+                keys: None,
+            };
+            let client = (&self.api.node, &**self.client.session());
+            match (self.pending).start_together(|count| (*number, count), &mut model, alike, client, &mut wakeups) {
+                0 => break,
+                count => published += count,
+            }
         }
-        let payloads = run
-            .iter()
-            .map(|(_, content_type, payload)| (content_type, &payload[..]));
-        let published = model.publish_together(payloads, &self.api.node, self.client.session(), &mut self.unwritten);
-        self.tally.published += published as u64;
         self.turn.count_work(published);
         published
     }
@@ -259,7 +269,7 @@ impl<'a> Records<'a> {
         poll_fn(|context| {
             if let Some(record) = record.take() {
                 self.pending
-                    .start(context, number, record, &self.api.node, self.client.session());
+                    .start(context, (number, 1), record, &self.api.node, self.client.session());
             }
             Poll::Ready(Ok(()))
         })
@@ -281,9 +291,6 @@ impl<'a> Records<'a> {
             })
             .await;
             outcome = outcome.and(self.tally.count(number, result));
-        }
-        if let Some(seqs) = self.unwritten.take() {
-            self.api.node.internals().spooled(Instance::Events, seqs).await;
         }
         let published = self.tally.published;
         outcome.map_err(|err| {
@@ -310,10 +317,10 @@ impl<'a> Records<'a> {
 
 impl Tally {
     /// Counts a record. Fails if it may succeed when it is repeated.
-    fn count(&mut self, record: u64, outcome: Outcome) -> Result<(), Refusal> {
+    fn count(&mut self, (record, together): (u64, usize), outcome: Outcome) -> Result<(), Refusal> {
         match outcome {
             Ok(receipt) => {
-                self.published += 1;
+                self.published += together as u64;
                 self.warning = self.warning.or(receipt.warning);
                 self.is_unconfirmed |= !receipt.is_confirmed;
             }

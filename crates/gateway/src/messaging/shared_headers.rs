@@ -29,6 +29,11 @@ impl SharedHeaders {
         }
     }
 
+    /// The text with which the keys of all messages begin.
+    pub(crate) fn key(&self) -> Option<&str> {
+        self.key.as_deref()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.key.is_none() && self.trace_context.is_empty()
     }

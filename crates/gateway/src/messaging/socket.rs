@@ -7,19 +7,28 @@
 //! - Messages are published in the order of their frames; one that waits for capacity delays the frames after it.
 //!   Answers are sent as soon as they are known, in any order.
 //! - A client that stops reading affects only itself.
+//! - Before the node closes a socket with 1001 or 1008, it answers every message that it has published.
+//!
+//! The Rust client chooses `bellwether.v2`, which has [binary frames](bellwether_message::socket) for messages in both directions, and
+//! counts credit in bytes.
 
 mod client_frame;
+mod lanes;
+mod message_frame;
 mod protocol;
 mod read_ahead;
 mod server_frame;
+mod sources;
 mod task;
 
 pub use self::protocol::check_socket_frames;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
+use axum::http::header::SEC_WEBSOCKET_PROTOCOL;
 use axum::response::Response;
-use bellwether_delivery::{Handover, Reason, Refusal, Upgrade};
+use bellwether_delivery::{Handover, Reason, Refusal, Upgrade, offers_protocol};
+use bellwether_message::socket::PROTOCOL as BINARY_PROTOCOL;
 
 use self::task::SocketTask;
 use crate::api::Api;
@@ -28,10 +37,11 @@ use crate::routes::list_routes;
 
 /// Name of the sub-protocol.
 const PROTOCOL: &str = "bellwether.v1";
+pub(crate) const PATH: &str = "/v1/socket";
 
 list_routes! {
     /// Publish and subscribe over one WebSocket
-    /// Sub-protocol `bellwether.v1`: text frames of JSON. The client sends `subscribe`, `credit`, `unsubscribe`,
+    /// Sub-protocol `bellwether.v1`: text frames of JSON. The client sends `subscribe`, `credit`, `drain`, `unsubscribe`,
     /// `publish` and `ping`; the node sends `hello`, `subscribed`, `deliver`, `gap`, `epoch_ended`, `live`,
     /// `unsubscribed`, `ended`, `published`, `error` and `pong`. To work on a group, the client sends `work`,
     /// `capacity`, `done`, `retry`, `working` and `give_up`; the node sends `started`, `job` and `answered`. After
@@ -53,7 +63,14 @@ pub(crate) async fn socket(
     })?;
     handover.identify(client.session(), &headers, "");
     let (max_frame_bytes, stop) = (api.max_line_bytes(), handover.stop().clone());
-    Ok(handover.upgrade(upgrade, PROTOCOL, max_frame_bytes, move |socket| {
-        SocketTask::new(api, client.session().clone(), socket, stop).run()
+    let is_binary = is_binary(&headers);
+    let protocol = if is_binary { BINARY_PROTOCOL } else { PROTOCOL };
+    Ok(handover.upgrade(upgrade, protocol, max_frame_bytes, move |socket| {
+        SocketTask::new(api, client.session().clone(), socket, stop, is_binary).run()
     }))
+}
+
+/// Whether a request offers `bellwether.v2`.
+pub(crate) fn is_binary(headers: &HeaderMap) -> bool {
+    offers_protocol(headers.get_all(SEC_WEBSOCKET_PROTOCOL), BINARY_PROTOCOL)
 }

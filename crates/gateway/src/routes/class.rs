@@ -9,6 +9,8 @@ pub(crate) struct Class {
     pub(crate) may_use_reserve: bool,
     /// Whether its client keeps the connection, and so is admitted as a subscriber.
     pub(crate) stays: bool,
+    /// Whether it is admitted as a publisher all the same, and as a subscriber only when it subscribes.
+    pub(crate) subscribes_later: bool,
     /// Whether a request that [ends by itself](crate::messaging::search::ends_by_itself) only inspects the node.
     pub(crate) searches: bool,
     /// The memory that its handler takes while it waits for a disk or a peer. It is reserved before.
@@ -30,6 +32,7 @@ impl Class {
         serves_users: false,
         may_use_reserve: true,
         stays: false,
+        subscribes_later: false,
         searches: false,
         building_bytes: 0,
     };

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal};
 
 use super::{Class, Route};
-use crate::messaging::{phoenix, search};
+use crate::messaging::{phoenix, search, socket};
 use crate::monitoring::dashboard;
 
 /// The routes of each path, with the beginning of the path up to its first parameter. No two paths match one request.
@@ -50,6 +50,10 @@ pub(crate) fn find(request: &Request) -> Found {
         Some(route) if route.class.searches && search::ends_by_itself(request) => Class {
             may_use_reserve: true,
             stays: false,
+            ..route.class
+        },
+        Some(route) if route.path == socket::PATH && socket::is_binary(request.headers()) => Class {
+            subscribes_later: true,
             ..route.class
         },
         // A request that waits for a result would keep a place of the reserve.

@@ -5,6 +5,40 @@ use serde_json::{Value, json};
 
 use crate::server::TestServer;
 
+/// With such a key, as the Elixir package has it, the lines that are alike are published together.
+#[tokio::test]
+async fn lines_that_are_published_together_keep_their_own_keys_answers_and_order() {
+    let (server, mut received) = TestServer::subscribed("pattern=events/*").await;
+    let mut client = server.client().await;
+    let headers = [
+        ("idempotency-key", "0123456789abcdef/1"),
+        ("content-type", "application/x-ndjson"),
+    ];
+    let line = |number: usize| match number {
+        70 => "\n".to_owned(),
+        80 => "nonsense\n".to_owned(),
+        _ => format!(
+            "{}\n",
+            json!({"instance": "events", "topic": format!("t:{}", number / 90), "payload": number, "ref": format!("{number}")})
+        ),
+    };
+    let mut answers = Vec::new();
+    // The second request repeats the first, and goes on.
+    for lines in [30, 200] {
+        let body = String::from_iter((0..lines).map(line));
+        let answer = client.send("POST", "/v1/publish", &headers, body).await.body;
+        answers = Vec::from_iter(answer.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    }
+    assert_eq!(answers.pop().unwrap(), json!({"done": {"published": 198, "failed": 1}}));
+    assert_eq!(answers.remove(79)["line"], 81);
+    for (number, answer) in (0..200).filter(|number| ![70, 80].contains(number)).zip(answers) {
+        let message = received.next_json().await;
+        assert_eq!((&message["payload"], &message["id"]), (&json!(number), &answer["id"]));
+        assert_eq!(answer["ref"], number.to_string());
+        assert_eq!(answer["duplicate"] == true, number < 30, "{answer}");
+    }
+}
+
 #[tokio::test]
 async fn a_message_is_published_once_with_a_key_in_every_format() {
     let (server, mut received) = TestServer::subscribed("pattern=events/*&pattern=health/*").await;

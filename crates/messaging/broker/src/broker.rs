@@ -41,7 +41,7 @@ use self::exchange::Pushed;
 pub use self::feed::{BacklogExtent, FeedWatch};
 pub use self::publish::PublishError;
 pub use self::publish_many::Wakeups;
-pub use self::publish_once::{Attempt, NotPublished};
+pub use self::publish_once::{Attempt, NotPublished, NumberedKeys};
 pub use self::queue_seat::QueueSeat;
 pub use self::report::{Queues, SubscriptionInfo};
 pub(crate) use self::sources::LastSeq;

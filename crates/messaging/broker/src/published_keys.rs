@@ -79,20 +79,49 @@ pub(crate) struct Part {
 
 impl PublishedKeys {
     pub(crate) fn key(&self, topic: &str, key: &str) -> Key {
-        let [hasher, _] = &self.hashers;
-        let numbered = split_numbers(key).map(|(series, numbers)| Numbered {
-            series: NonZeroU64::MIN | hasher.hash_one(series),
-            numbers,
-        });
+        if let Some((prefix, number)) = split_number(key) {
+            return self.keys_after(topic, prefix)(number);
+        }
         let digest = self.hashers.each_ref().map(|hasher| hasher.hash_one((topic, key)));
-        Key { digest, numbered }
+        Key { digest, numbered: None }
+    }
+
+    /// Gives the key `PREFIX/NUMBER` for each number. Texts are hashed only once for all of them.
+    pub(crate) fn keys_after(&self, topic: &str, prefix: &str) -> impl Fn(u32) -> Key + use<> {
+        let [hasher, _] = &self.hashers;
+        let outer = split_number(prefix);
+        let series = NonZeroU64::MIN | hasher.hash_one(outer.map_or(prefix, |(series, _)| series));
+        let outer = outer.map(|(_, number)| number);
+        // The third field tells it from the key that is the prefix alone.
+        let [first, second] = self
+            .hashers
+            .each_ref()
+            .map(|hasher| hasher.hash_one((topic, prefix, b'/')));
+        move |number| Key {
+            digest: [first, second ^ u64::from(number)],
+            numbered: Some(Numbered {
+                series,
+                numbers: outer.map_or((number, 0), |outer| (outer, number)),
+            }),
+        }
     }
 
     /// Locks the part that has this key.
     pub(crate) fn part_of(&self, key: &str) -> MutexGuard<'_, Part> {
-        let series = key.split_once('/').map_or(key, |(series, _)| series);
+        match key.split_once('/') {
+            Some((prefix, _)) => self.part_after(prefix),
+            None => self.part(key, false),
+        }
+    }
+
+    /// Locks the part that has the keys which begin with `PREFIX/`.
+    pub(crate) fn part_after(&self, prefix: &str) -> MutexGuard<'_, Part> {
+        let series = prefix.split_once('/').map_or(prefix, |(series, _)| series);
+        self.part(series, series.starts_with(USER_PREFIX))
+    }
+
+    fn part(&self, series: &str, is_of_user: bool) -> MutexGuard<'_, Part> {
         let ([hasher, _], [first, ..]) = (&self.hashers, &self.parts);
-        let is_of_user = series.len() < key.len() && series.starts_with(USER_PREFIX);
         let part = (self.parts).get(hasher.hash_one(series) as usize % PARTS + usize::from(is_of_user) * PARTS);
         part.unwrap_or(first).lock()
     }
@@ -106,14 +135,11 @@ impl PublishedKeys {
     }
 }
 
-/// The text before the last one or two numbers of a key, and these numbers.
-fn split_numbers(key: &str) -> Option<(&str, (u32, u32))> {
-    fn split_last(text: &str) -> Option<(&str, u32)> {
-        let (before, number) = text.rsplit_once('/')?;
-        Some((before, number.parse().ok()?))
-    }
-    let (before, last) = split_last(key)?;
-    Some(split_last(before).map_or((before, (last, 0)), |(series, first)| (series, (first, last))))
+/// The text before the last number of a key, and that number. It must be written in the usual way: `7` and `07` are different keys.
+fn split_number(key: &str) -> Option<(&str, u32)> {
+    let (prefix, number) = key.rsplit_once('/')?;
+    let is_usual = number == "0" || !number.starts_with(['0', '+']);
+    Some((prefix, number.parse().ok().filter(|_| is_usual)?))
 }
 
 impl Part {

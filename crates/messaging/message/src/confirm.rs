@@ -3,9 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::codec::{Decode, Encode};
+
 /// The nodes that must have a message before its publisher continues. Written `none`, `local`, `all` or a number, on
 /// every listener.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+#[bincode(crate = "crate::codec::bincode")]
 pub enum Confirm {
     /// No node: the publisher need not even wait for a response.
     None,

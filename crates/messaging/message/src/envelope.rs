@@ -10,7 +10,7 @@ use crate::batch::Batch;
 use crate::head::ONLY_PAYLOAD;
 use crate::record::Record;
 use crate::segment::{Piece, SEGMENT_BYTES, Segment};
-use crate::{DEFAULT_EVENT, Draft, Head, Instance, KeyId, MessageId, NodeId, Source, Timestamp, Topic};
+use crate::{DEFAULT_EVENT, Draft, Head, Instance, KeyId, MessageId, Source, Timestamp, Topic};
 
 /// One published message, immutable and cheap to clone (one reference count).
 ///
@@ -115,7 +115,7 @@ impl Envelope {
         Head::decode(self.encoded_head()).expect(DECODES)
     }
 
-    fn encoded_head(&self) -> &[u8] {
+    pub(crate) fn encoded_head(&self) -> &[u8] {
         self.record().head(self.body())
     }
 
@@ -139,38 +139,7 @@ impl Envelope {
     /// Sets all fields of a draft but its payload. Most fields keep their memory.
     #[doc(hidden)]
     pub fn copy_head_to(&self, draft: &mut Draft) {
-        let copy = |text: Option<&str>, to: &mut Option<String>| match text {
-            Some(text) => text.clone_into(to.get_or_insert_default()),
-            None => *to = None,
-        };
-        let head = self.head();
-        // Without `..`, so that a new field cannot be forgotten.
-        let Draft {
-            topic,
-            event,
-            originating_node,
-            correlation_id,
-            causation_id,
-            schema_version,
-            reply_to,
-            headers,
-            content_type,
-            payload: _,
-        } = draft;
-        if topic.as_str() != head.topic {
-            *topic = Topic::new(head.topic).expect(HAS_TOPIC);
-        }
-        if *event != head.event {
-            *event = head.event.to_owned().into();
-        }
-        if originating_node.as_ref().map(NodeId::as_str) != head.originating_node {
-            *originating_node = head.originating_node.and_then(|node| NodeId::new(node).ok());
-        }
-        copy(head.correlation_id, correlation_id);
-        copy(head.causation_id, causation_id);
-        copy(head.reply_to(), reply_to);
-        head.headers().copy_to(headers);
-        (*schema_version, *content_type) = (head.schema_version, head.content_type());
+        self.head().copy_to(draft).expect(HAS_TOPIC);
     }
 
     /// Whether it has headers, without decoding its head.

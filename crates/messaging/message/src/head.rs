@@ -2,7 +2,7 @@
 
 use crate::codec::{self, BorrowDecode, CodecError, Encode};
 use crate::draft::{MAX_CONTENT_TYPE_BYTES, MAX_EVENT_BYTES, MAX_ID_BYTES, MAX_REPLY_TO_BYTES, check_text};
-use crate::{ContentType, Draft, Epoch, HeadersView, MAX_TOPIC_BYTES, NodeId, Timestamp, Topic};
+use crate::{ContentType, Draft, Epoch, HeadersView, MAX_TOPIC_BYTES, NodeId, Timestamp, Topic, TopicError};
 
 /// Maximum length of an encoded head in bytes. The limits of a [`Draft`] and of a topic keep every head below it.
 pub const MAX_HEAD_BYTES: usize = 6 * 1024;
@@ -90,6 +90,57 @@ impl<'a> Head<'a> {
     /// Further headers of the publisher.
     pub fn headers(&self) -> HeadersView<'a> {
         HeadersView::unchecked(self.extra.map_or("", |extra| extra.headers))
+    }
+
+    /// Sets all fields of a draft but its payload, from a head that was not checked. The draft has yet to be [checked](Draft::check).
+    ///
+    /// # Errors
+    /// The name of a field that a draft cannot have.
+    #[doc(hidden)]
+    pub fn try_copy_to(&self, draft: &mut Draft) -> Result<(), &'static str> {
+        HeadersView::checked(self.headers().as_str()).ok_or("headers")?;
+        self.copy_to(draft).map_err(|_| "topic")?;
+        match draft.originating_node.is_some() == self.originating_node.is_some() {
+            true => Ok(()),
+            false => Err("originating_node"),
+        }
+    }
+
+    /// Sets all fields of a draft but its payload. Most fields keep their memory.
+    pub(crate) fn copy_to(&self, draft: &mut Draft) -> Result<(), TopicError> {
+        let copy = |text: Option<&str>, to: &mut Option<String>| match text {
+            Some(text) => text.clone_into(to.get_or_insert_default()),
+            None => *to = None,
+        };
+        // Without `..`, so that a new field cannot be forgotten.
+        let Draft {
+            topic,
+            event,
+            originating_node,
+            correlation_id,
+            causation_id,
+            schema_version,
+            reply_to,
+            headers,
+            content_type,
+            payload: _,
+        } = draft;
+        if topic.as_str() != self.topic {
+            *topic = Topic::new(self.topic)?;
+        }
+        if *event != self.event {
+            *event = self.event.to_owned().into();
+        }
+        if originating_node.as_ref().map(NodeId::as_str) != self.originating_node {
+            *originating_node = self.originating_node.and_then(|node| NodeId::new(node).ok());
+        }
+        copy(self.correlation_id, correlation_id);
+        copy(self.causation_id, causation_id);
+        copy(self.reply_to(), reply_to);
+        self.headers().copy_to(headers);
+        *schema_version = self.schema_version;
+        *content_type = self.content_type();
+        Ok(())
     }
 
     /// Position of the topic in the encoding.

@@ -56,6 +56,8 @@ pub mod dead_letter;
 pub mod json;
 pub mod leb128;
 pub mod planted;
+#[doc(hidden)]
+pub mod socket;
 pub mod token_bucket;
 pub mod user_share;
 

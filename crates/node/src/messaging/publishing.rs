@@ -11,7 +11,7 @@ use std::ops::{Range, RangeInclusive};
 pub use bellwether_broker::Attempt;
 use bellwether_broker::{NotPublished, PublishError};
 #[doc(hidden)]
-pub use bellwether_broker::{Publisher, Wakeups};
+pub use bellwether_broker::{NumberedKeys, Publisher, Wakeups};
 use bellwether_catalogue::spelling::{canonical_draft, canonical_topic};
 #[doc(inline)]
 pub use bellwether_mesh::Outcome;
@@ -240,10 +240,7 @@ impl Internals<'_> {
         wakeups: &mut Wakeups,
     ) -> (Range<u64>, Result<(), PublishError>) {
         self.node.event_types().name_version(instance, draft);
-        // Metrics, log entries, alerts and messages of event types are read here, too.
-        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging | Instance::Alerts)
-            || self.node.event_types().of(instance, draft).is_some();
-        if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
+        if self.passes_unread(instance, draft) {
             return self
                 .node
                 .broker()
@@ -258,6 +255,35 @@ impl Internals<'_> {
             Ok(PublishedOnce { id, .. }) => (id.seq..id.seq + 1, Ok(())),
             Err(err) => (0..0, Err(err)),
         }
+    }
+
+    /// Like [`publish_many`](Self::publish_many), for first attempts with idempotency keys, in an instance in memory. It may take
+    /// none: [publish](Node::publish_once) the next message by itself.
+    pub fn publish_many_once<'a>(
+        self,
+        instance: Instance,
+        draft: &mut Draft,
+        keys: NumberedKeys<'_>,
+        payloads: impl Iterator<Item = &'a [u8]>,
+        wakeups: &mut Wakeups,
+    ) -> Range<u64> {
+        self.node.event_types().name_version(instance, draft);
+        if !self.passes_unread(instance, draft) || self.was_repeated_elsewhere(keys.prefix) {
+            return 0..0;
+        }
+        (self.node.broker()).publish_many_once(instance, draft, keys, payloads, wakeups)
+    }
+
+    /// Whether such messages go to the broker as they are. Metrics, log entries, alerts and messages of event types are read here, too.
+    fn passes_unread(self, instance: Instance, draft: &Draft) -> bool {
+        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging | Instance::Alerts)
+            || self.node.event_types().of(instance, draft).is_some();
+        !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_))
+    }
+
+    /// Whether a publisher on this topic, in its canonical spelling, would [wait](Self::spool_room).
+    pub fn is_held_by_spools(self, instance: Instance, topic: &str) -> bool {
+        self.node.broker().is_held_by_spools(instance, topic)
     }
 
     /// The id of a message that this node has published in its present epoch.

@@ -99,7 +99,7 @@ impl Dialler<'_> {
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(DialError::Http)?;
         let driver = tokio::spawn(async move {
             // An error also reaches the request under way; an idle connection that breaks counts as closed.
-            let _ = connection.await;
+            let _ = connection.with_upgrades().await;
         });
         Ok(HttpConnection {
             sender,

@@ -3,17 +3,18 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::bus::{ChangeKind, Error, MemberList, Subscription};
 use bellwether::config::Overflow;
-use bellwether::{Bus, Instance};
+use bellwether::{Bus, Instance, Node};
 use bellwether_client::{Client, Draft, Topic};
 use bellwether_tests::deadline::{SOON, eventually, soon};
-use bellwether_tests::program::spawn;
+use bellwether_tests::program::{bellwether, spawn};
 use bellwether_tests::{Lab, Process, wait_until_linked};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::nats_nodes::url;
 
@@ -44,6 +45,11 @@ for_both! {
     a_crash_is_an_item_and_a_change_of_the_members,
     a_short_program_delivers_its_messages_by_closing,
     the_program_of_the_manual_runs,
+    a_flood_arrives_whole_and_in_order_beside_a_subscription_that_is_not_read,
+    a_sender_reports_its_failures_and_goes_on,
+    a_subscription_resumes_after_any_message_at_any_node,
+    a_responder_that_drains_leaves_no_request_unanswered,
+    a_subscription_says_when_a_node_is_away_if_it_is_asked_to,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -260,6 +266,282 @@ async fn a_publish_that_begins_while_its_node_is_away_waits() {
     let publishing = mesh.bus.publish_text("orders:new", "7");
     let (published, _own) = tokio::join!(publishing, mesh.lab.restart(&own, &mesh.peer));
     assert_eq!(published.unwrap().node.as_str(), "own");
+}
+
+async fn a_flood_arrives_whole_and_in_order_beside_a_subscription_that_is_not_read(source: Source) {
+    const MESSAGES: u32 = 20 * BUFFER as u32;
+    let Mesh { bus, .. } = &mesh(source).await;
+    let mut unread = bus.subscribe_text("flood").await.unwrap();
+    flood(bus).await;
+    let mut orders = bus.subscribe::<u32>("orders:*").await.unwrap();
+    let mut out = bus.sender();
+    let sending = async {
+        for number in 0..MESSAGES {
+            // Long runs on one topic, and topics that change with each message.
+            let topic = if number < MESSAGES / 2 { 0 } else { number % 7 };
+            out.send(&format!("orders:{topic}"), &number).await.unwrap();
+        }
+        out.flush().await.unwrap();
+    };
+    let reading = async {
+        for number in 0..MESSAGES {
+            assert_eq!(next(&mut orders).await.unwrap().payload, number);
+        }
+    };
+    tokio::join!(sending, reading);
+    while let Ok(message) = next(&mut unread).await {
+        assert_eq!(message.payload.len(), 30_000);
+    }
+}
+
+async fn a_sender_reports_its_failures_and_goes_on(source: Source) {
+    let Mesh { bus, .. } = &mesh(source).await;
+    let mut all = bus.subscribe_bytes("x").await.unwrap();
+    let mut out = bus.sender();
+    let too_large = vec![0; (1 << 20) + 1];
+    assert!(matches!(out.send("a::b", &1).await, Err(Error::Failed(_))));
+    out.send_bytes("x", [1]).await.unwrap();
+    out.send_bytes("x", &too_large).await.unwrap();
+    let err = out.flush().await.unwrap_err();
+    assert!(
+        matches!(
+            err,
+            Error::NotSent {
+                refused: 1,
+                uncertain: 0,
+                ..
+            }
+        ),
+        "{err}"
+    );
+    assert!(err.to_string().contains("max_payload_bytes"), "{err}");
+    out.send_draft(&Draft::new(Topic::new("x").unwrap(), "second").text("2"))
+        .await
+        .unwrap();
+    out.flush().await.unwrap();
+    assert_eq!(next(&mut all).await.unwrap().payload, [1]);
+    assert_eq!(next(&mut all).await.unwrap().event, "second");
+
+    // The call that reports a failure has sent its own message.
+    out.send_bytes("x", &too_large).await.unwrap();
+    let mut sent = 0_u32;
+    while out.send("x", &sent).await.is_ok() {
+        sent += 1;
+        assert_eq!(next(&mut all).await.unwrap().payload, (sent - 1).to_string().as_bytes());
+    }
+    assert_eq!(next(&mut all).await.unwrap().payload, sent.to_string().as_bytes());
+
+    out.send_bytes("x", &too_large).await.unwrap();
+    drop(out);
+    let err = bus.close().await.unwrap_err();
+    assert!(matches!(err, Error::NotSent { refused: 1, .. }), "{err}");
+}
+
+async fn a_subscription_resumes_after_any_message_at_any_node(source: Source) {
+    const MESSAGES: u32 = 40;
+    let mesh = mesh(source).await;
+    let mut orders = mesh.bus.subscribe::<u32>("orders:*").await.unwrap();
+    let mut cursors = vec![orders.cursor().unwrap()];
+    // Many of them share a frame.
+    for publisher in [&mesh.far, &mesh.bus] {
+        let mut out = publisher.sender();
+        for number in 0..MESSAGES / 2 {
+            out.send("orders:new", &number).await.unwrap();
+        }
+        out.flush().await.unwrap();
+    }
+    let mut ids = Vec::new();
+    for _ in 0..MESSAGES {
+        ids.push(next(&mut orders).await.unwrap().id);
+        cursors.push(orders.cursor().unwrap().as_str().parse().unwrap());
+    }
+    ids.push(mesh.far.publish("orders:new", &MESSAGES).await.unwrap());
+    for (read, cursor) in cursors.into_iter().enumerate().step_by(5) {
+        let bus = [&mesh.bus, &mesh.far][read % 2].after(cursor);
+        let mut resumed = bus.subscribe::<u32>("orders:*").await.unwrap();
+        let mut expected = BTreeSet::from_iter(&ids[read..]);
+        while !expected.is_empty() {
+            let id = next(&mut resumed).await.unwrap().id;
+            assert!(expected.remove(&id), "{id} after {read} messages");
+        }
+        assert!(bus.in_queue("workers").subscribe_text("orders:*").await.is_err());
+    }
+    let foreign = mesh.bus.after("nothing".parse().unwrap());
+    assert!(foreign.subscribe_text("orders:*").await.is_err());
+}
+
+async fn a_responder_that_drains_leaves_no_request_unanswered(source: Source) {
+    const REQUESTS: u32 = 300;
+    let mesh = mesh(source).await;
+    let mut responders = JoinSet::new();
+    for (bus, drains_after) in [(&mesh.bus, 10), (&mesh.bus, 30), (&mesh.far, u32::MAX)] {
+        let mut requests = bus.in_queue("doublers").subscribe::<u32>("double").await.unwrap();
+        let mut out = bus.sender();
+        responders.spawn(async move {
+            for count in 1.. {
+                let Some(request) = requests.next().await.transpose().unwrap() else {
+                    break;
+                };
+                out.reply(&request, &(2 * request.payload)).await.unwrap();
+                if count == drains_after {
+                    requests.drain();
+                }
+            }
+            out.flush().await.unwrap();
+        });
+    }
+    let mut asking = JoinSet::new();
+    for number in 0..REQUESTS {
+        let bus = [&mesh.bus, &mesh.far][number as usize % 2].with_timeout(SOON);
+        asking.spawn(async move { assert_eq!(bus.request::<u32>("double", &number).await.unwrap(), 2 * number) });
+        if asking.len() > 20 {
+            asking.join_next().await.unwrap().unwrap();
+        }
+    }
+    asking.join_all().await;
+    for _ in 0..2 {
+        soon("the end of a drain", responders.join_next())
+            .await
+            .unwrap()
+            .unwrap();
+    }
+}
+
+async fn a_subscription_says_when_a_node_is_away_if_it_is_asked_to(source: Source) {
+    let mut mesh = mesh(source).await;
+    let mut plain = mesh.bus.subscribe_text("x").await.unwrap();
+    let mut told = mesh.bus.with_absences().subscribe_text("x").await.unwrap();
+    mesh.peer.pause();
+    while !matches!(next(&mut told).await, Err(Error::Away { nodes, .. }) if nodes == ["peer".parse().unwrap()]) {}
+    mesh.peer.resume();
+    while !matches!(next(&mut told).await, Err(Error::AllBack)) {}
+    mesh.far.publish_text("x", "back").await.unwrap();
+    assert_eq!(next(&mut plain).await.unwrap().payload, "back");
+
+    // Only a client can outlive its node.
+    let Some(own) = &mut mesh.own else { return };
+    own.kill().await;
+    while !matches!(next(&mut told).await, Err(Error::Away { is_cut_off: true, .. })) {}
+}
+
+/// Goal: a stop of the node costs a flood nothing. A crash costs only messages that are reported, and doubles none.
+#[tokio::test]
+async fn a_flood_goes_on_after_a_stop_and_after_a_crash_of_its_node() {
+    for is_crash in [false, true] {
+        let mut mesh = mesh(Source::Connected).await;
+        let mut own = mesh.own.take().unwrap();
+        let mut orders = mesh.far.subscribe::<u64>("orders:*").await.unwrap();
+        let bus = Client::options().repeat_within(SOON).client(own.url()).unwrap().bus();
+        let is_back = std::cell::Cell::new(false);
+        let sending = async {
+            let mut out = bus.sender();
+            let mut failed = 0;
+            let mut count = |outcome| match outcome {
+                Ok(()) => {}
+                Err(Error::NotSent { refused, uncertain, .. }) if is_crash => failed += refused + uncertain,
+                Err(err) => panic!("{err}"),
+            };
+            let mut sent = 0;
+            while !is_back.get() {
+                count(out.send("orders:new", &sent).await);
+                sent += 1;
+            }
+            count(out.flush().await);
+            bus.publish("orders:last", &sent).await.unwrap();
+            failed
+        };
+        let (is_under_way, under_way) = tokio::sync::oneshot::channel();
+        let reading = async {
+            let mut is_under_way = Some(is_under_way);
+            let mut received = Vec::new();
+            loop {
+                match next(&mut orders).await {
+                    Ok(last) if last.topic.as_str() == "orders:last" => return (received, last.payload),
+                    Ok(order) => received.push(order.payload),
+                    Err(Error::TailUnknown(_)) if is_crash => {}
+                    Err(err) => panic!("{err}"),
+                }
+                is_under_way
+                    .take_if(|_| received.len() > 2_000)
+                    .map(|sender| sender.send(()));
+            }
+        };
+        let restarting = async {
+            under_way.await.unwrap();
+            match is_crash {
+                true => drop(own.kill().await),
+                false => assert_eq!(own.terminate().await, 0),
+            }
+            let restarted = mesh.lab.restart(&own, &mesh.peer).await;
+            is_back.set(true);
+            restarted
+        };
+        let (failed, (received, sent), _own) = tokio::join!(sending, reading, restarting);
+        assert!(received.is_sorted_by(|earlier, later| earlier < later));
+        assert!(
+            is_crash || (failed, received.len() as u64) == (0, sent),
+            "{} of {sent}",
+            received.len()
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_bus_goes_on_with_a_renewed_token_and_has_one_connection() {
+    let lab = Lab::default();
+    let access = lab.write("access.toml", "[access]");
+    let node = lab.node("own").config(&access).start().await;
+    let new_token = async |expires: &str| {
+        let mut command = bellwether();
+        command.args("token new --name shop --allow-publish * --allow-subscribe * --expires".split(' '));
+        command.arg(expires).env("SECRET_KEY_BASE", lab.secret());
+        String::from_utf8(command.output().await.unwrap().stdout).unwrap()
+    };
+    let lasting = new_token("1h").await;
+    let file = lab.write("token", &new_token("4s").await);
+    let bus = Client::options().token_file(&file).client(node.url()).unwrap().bus();
+    let mut numbers = bus.subscribe::<u32>("x").await.unwrap();
+    let mut member = bus.in_queue("workers").subscribe_text("y").await.unwrap();
+    lab.write("token", &lasting);
+    let mut number = 0;
+    // Only the member of the queue group notices the new connection.
+    while !matches!(
+        timeout(Duration::from_millis(5), member.next()).await,
+        Ok(Some(Err(Error::NotResumed)))
+    ) {
+        bus.publish("x", &number).await.unwrap();
+        assert_eq!(next(&mut numbers).await.unwrap().payload, number);
+        number += 1;
+    }
+    // More than a socket of JSON takes.
+    let mut many = Vec::new();
+    for topic in 0..1_100 {
+        many.push(bus.subscribe_text(&format!("many:{topic}")).await.unwrap());
+    }
+    let sockets = std::fs::read_dir(format!("/proc/{}/fd", node.pid())).unwrap().count();
+    assert!(sockets < 100, "{sockets} open files");
+    bus.publish_text("many:1099", "last").await.unwrap();
+    assert_eq!(next(&mut many[1_099]).await.unwrap().payload, "last");
+}
+
+#[tokio::test]
+async fn nodes_in_memory_run_side_by_side_and_leave_no_files() {
+    let [one, other] = [Node::in_memory().await.unwrap(), Node::in_memory().await.unwrap()];
+    let mut audit = one.bus().on(Instance::Audit).subscribe_text("x").await.unwrap();
+    other
+        .bus()
+        .on(Instance::Audit)
+        .publish_text("x", "other")
+        .await
+        .unwrap();
+    one.bus().on(Instance::Audit).publish_text("x", "own").await.unwrap();
+    assert_eq!(next(&mut audit).await.unwrap().payload, "own");
+    one.bus().close().await.unwrap();
+    eventually("its folder is deleted", async || {
+        (!one.data_dir().exists()).then_some(())
+    })
+    .await;
+    assert!(other.data_dir().exists());
 }
 
 async fn invalid_input_publishes_nothing(source: Source) {

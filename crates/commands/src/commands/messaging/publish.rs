@@ -5,6 +5,7 @@ mod lasting;
 mod pace;
 mod tally;
 
+use std::collections::VecDeque;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -38,10 +39,10 @@ use crate::runtime::{StopSignals, block_on};
 use crate::stderr::Progress;
 use crate::systemd::Systemd;
 
-/// Most lines in one request. Only lines that have already been read are combined. Further lines wait for the next
-/// request.
-const BATCH_LINES: usize = 1024;
-const BATCH_BYTES: usize = 256 * 1024;
+/// Most lines in one batch. Only lines that have already been read are combined. The node publishes the first while the client
+/// sends the last, and further lines are read meanwhile.
+const BATCH_LINES: usize = 4096;
+const BATCH_BYTES: usize = 1024 * 1024;
 
 /// Publish a message, each line of a file or a pipe, or the journal
 #[derive(Debug, Args)]
@@ -80,7 +81,8 @@ pub(crate) struct Publish {
     /// Publish the message at this time, such as `2026-11-21T10:57:54Z`, up to a year from now
     #[arg(long, value_name = "TIME", conflicts_with = "lines")]
     deliver_at: Option<Timestamp>,
-    /// Publish each line of this file, or of standard input (`-`), as a separate message; gzip and zstd are unpacked
+    /// Publish each line of this file, or of standard input (`-`), as a separate message; blank lines are skipped, and
+    /// gzip and zstd are unpacked
     #[arg(long, value_name = "FILE", group = "many", conflicts_with = "payload", value_parser = Input::file)]
     lines: Option<Input>,
     /// Maximum number of lines per second, evenly spaced [default: no limit]
@@ -242,10 +244,11 @@ impl Publish {
 
     fn add_line(&self, template: &Draft, pending: &mut PendingBatch, line: Line) {
         match line {
+            Line::Whole(payload) if payload.trim_ascii().is_empty() => pending.blanks.push_back(pending.drafts.len()),
             Line::Whole(payload) => {
                 pending.bytes += payload.len();
                 if pending.first_not_text.is_none() && self.draft.needs_content_type(&payload) {
-                    pending.first_not_text = Some(pending.drafts.len() as u64);
+                    pending.first_not_text = Some(pending.lines() as u64);
                 }
                 let content_type = self.draft.content_type_of(&payload);
                 let draft = template.clone().payload(content_type, payload);
@@ -274,7 +277,7 @@ fn reply_to(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Lines to publish with one request.
+/// Lines to publish as one batch.
 #[derive(Debug, Default)]
 struct PendingBatch {
     drafts: Vec<(Instance, Draft)>,
@@ -282,13 +285,26 @@ struct PendingBatch {
     bytes: usize,
     /// Why the line after them cannot be sent.
     refused: Option<LineError>,
+    /// For each blank line, the number of drafts before it.
+    blanks: VecDeque<usize>,
     /// Index of the first line that is not text.
     first_not_text: Option<u64>,
 }
 
 impl PendingBatch {
     fn has_capacity(&self) -> bool {
-        self.drafts.len() < BATCH_LINES && self.bytes < BATCH_BYTES && self.refused.is_none()
+        self.lines() < BATCH_LINES && self.bytes < BATCH_BYTES && self.refused.is_none()
+    }
+
+    fn lines(&self) -> usize {
+        self.drafts.len() + self.blanks.len()
+    }
+
+    /// Counts the blank lines before the draft with this index.
+    fn skip_blanks(&mut self, index: usize, tally: &mut Tally) {
+        while self.blanks.pop_front_if(|before| *before <= index).is_some() {
+            tally.skipped += 1;
+        }
     }
 
     fn count(&self) -> u64 {
@@ -296,25 +312,33 @@ impl PendingBatch {
     }
 
     /// Counts the outcomes. Returns an error if further lines would fail too. `waits`: the command waits for a lost node.
-    fn count_outcomes(self, (outcomes, failure): Outcomes, waits: bool, tally: &mut Tally) -> Result<(), Failure> {
+    fn count_outcomes(mut self, (outcomes, failure): Outcomes, waits: bool, tally: &mut Tally) -> Result<(), Failure> {
         if let Some(index) = self.first_not_text {
             tally.warn_of_encoding(index);
         }
         let unanswered = (self.drafts.len() - outcomes.len()) as u64;
         let mut fatal = None;
-        let mut outcomes = outcomes.into_iter().peekable();
-        while let Some(outcome) = outcomes.next() {
+        let answered = outcomes.len();
+        let mut outcomes = outcomes.into_iter().enumerate().peekable();
+        while let Some((index, outcome)) = outcomes.next() {
+            self.skip_blanks(index, tally);
             tally.warn_once(outcome.as_ref().ok());
             match outcome {
                 Err(err @ PublishError::Ambiguous { .. }) if waits => {
-                    let further = || outcomes.next_if(|next| matches!(next, Err(PublishError::Ambiguous { .. })));
-                    tally.record_unknown(1 + std::iter::from_fn(further).count() as u64, &err);
+                    let further = || outcomes.next_if(|(_, next)| matches!(next, Err(PublishError::Ambiguous { .. })));
+                    let last = std::iter::from_fn(further).last().map_or(index, |(last, _)| last);
+                    let first_line = tally.line() + 1;
+                    self.skip_blanks(last, tally);
+                    tally.record_unknown(first_line, (last - index + 1) as u64, &err);
                 }
                 outcome => fatal = fatal.or(tally.record(outcome.map(drop).map_err(LineError::Publish)).err()),
             }
         }
+        self.skip_blanks(answered, tally);
+        let first_line = tally.line() + 1;
+        self.skip_blanks(usize::MAX, tally);
         match failure {
-            Some(err @ PublishError::Ambiguous { .. }) if waits => tally.record_unknown(unanswered, &err),
+            Some(err @ PublishError::Ambiguous { .. }) if waits => tally.record_unknown(first_line, unanswered, &err),
             failure => {
                 tally.failed += unanswered;
                 fatal = failure.map(Failure::from).or(fatal);

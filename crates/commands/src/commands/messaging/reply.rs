@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bellwether_client::bus::{FAILED_EVENT, REPORT_FAILURE};
-use bellwether_client::{Client, Delivery, Message, ReplyError};
+use bellwether_client::{Client, Delivery, Message, ReplyError, StreamError, Subscription};
 use bellwether_message::{Instance, MAX_PAYLOAD_BYTES, Pattern};
 use bytes::Bytes;
 use clap::Args;
+use futures_util::{Stream, StreamExt, stream};
 use tokio::io::AsyncReadExt;
 use tokio::process::Child;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::arguments::values::in_queue;
 use crate::ask::NodeOptions;
@@ -29,9 +31,14 @@ use crate::output::printable;
 
 /// Event tag of the replies.
 const EVENT: &str = "reply";
+/// After SIGTERM: the time for reading the requests that are on their way from the node, and their maximum number.
+const RECEIVED_WITHIN: Duration = Duration::from_millis(20);
+const MAX_RECEIVED: usize = 4096;
 const CANNOT_READ: &str = "cannot read the output of the command";
 
 /// Answer requests until Ctrl-C
+///
+/// After SIGTERM it takes no new request, and finishes those that it has received. A second SIGTERM ends it at once.
 #[derive(Debug, Args)]
 pub(crate) struct Reply {
     /// Instance to answer on, one of the ten that `bellwether instances` shows
@@ -84,33 +91,29 @@ impl Reply {
         let source = Arc::new(self.source()?);
         self.node.with_client(async |client| {
             let mut requests = client.subscribe([(self.instance, pattern)]).open().await?;
-            let mut jobs = JoinSet::new();
-            let mut remaining = self.count;
-            while remaining != Some(0) {
-                // While all jobs are busy, further requests wait at the node.
-                if jobs.len() >= self.jobs.get() {
-                    jobs.join_next().await;
-                    continue;
-                }
-                let delivery = tokio::select! {
-                    biased;
-                    Some(_) = jobs.join_next() => continue,
-                    delivery = requests.next() => delivery,
-                };
-                match delivery {
-                    None => break,
-                    Some(Ok(Delivery::Message(request))) => {
-                        remaining = remaining.map(|remaining| remaining.saturating_sub(1));
-                        message_line::print(request.as_json(), self.node.format())?;
-                        let (client, source) = (client.clone(), Arc::clone(&source));
-                        jobs.spawn(async move { send_reply(&client, &source, request).await });
-                    }
-                    Some(Ok(other)) => print_status(&other),
-                    Some(Err(err)) => return Err(err.into()),
-                }
+            let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+            let mut responder = Responder {
+                command: &self,
+                client: &client,
+                source,
+                jobs: JoinSet::new(),
+                remaining: self.count,
+            };
+            let mut received = Vec::new();
+            tokio::select! {
+                answered = responder.answer(&mut requests) => answered?,
+                _ = terminate.recv() => received = take_received(&mut requests).await,
             }
-            while jobs.join_next().await.is_some() {}
-            Ok(())
+            drop(requests);
+            let finishing = async {
+                responder.answer(&mut stream::iter(received)).await?;
+                while responder.jobs.join_next().await.is_some() {}
+                Ok(())
+            };
+            tokio::select! {
+                finished = finishing => finished,
+                _ = terminate.recv() => Err(Failure::new("stopped by SIGTERM before all requests were answered")),
+            }
         })
     }
 
@@ -126,6 +129,55 @@ impl Reply {
             (None, None) => ReplySource::Echo,
         })
     }
+}
+
+/// An item of the subscription to the requests.
+type Item = Result<Delivery, StreamError>;
+
+struct Responder<'a> {
+    command: &'a Reply,
+    client: &'a Client,
+    source: Arc<ReplySource>,
+    jobs: JoinSet<()>,
+    /// The number of messages after which it exits.
+    remaining: Option<u64>,
+}
+
+impl Responder<'_> {
+    /// Starts a job for each request, until there are no more. Cancel safe.
+    async fn answer(&mut self, requests: &mut (impl Stream<Item = Item> + Unpin)) -> Result<(), Failure> {
+        while self.remaining != Some(0) {
+            // While all jobs are busy, further requests wait at the node.
+            if self.jobs.len() >= self.command.jobs.get() {
+                self.jobs.join_next().await;
+                continue;
+            }
+            let delivery = tokio::select! {
+                biased;
+                Some(_) = self.jobs.join_next() => continue,
+                delivery = requests.next() => delivery,
+            };
+            match delivery.transpose()? {
+                None => break,
+                Some(Delivery::Message(request)) => {
+                    self.remaining = self.remaining.map(|remaining| remaining.saturating_sub(1));
+                    message_line::print(request.as_json(), self.command.node.format())?;
+                    let client = self.client.clone();
+                    let source = self.source.clone();
+                    self.jobs
+                        .spawn(async move { send_reply(&client, &source, request).await });
+                }
+                Some(other) => print_status(&other),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The requests that the node has sent already. In a queue group, no other member gets them.
+async fn take_received(requests: &mut Subscription) -> Vec<Item> {
+    let items = requests.take(MAX_RECEIVED).take_until(sleep(RECEIVED_WITHIN));
+    items.filter(|item| std::future::ready(item.is_ok())).collect().await
 }
 
 /// Reports the state of the subscription and gaps on stderr.

@@ -26,6 +26,9 @@ pub(crate) enum ClientFrame<'a> {
         id: String,
         credit: u32,
     },
+    Drain {
+        id: String,
+    },
     Unsubscribe {
         id: String,
     },
@@ -116,6 +119,10 @@ enum Fields {
         credit: Option<u32>,
         presence: Option<bool>,
         enter: Option<Value>,
+        at_once: Option<bool>,
+    },
+    Drain {
+        id: String,
     },
     Credit {
         id: String,
@@ -176,13 +183,13 @@ impl<'a> ClientFrame<'a> {
             "publish" => Ok(Self::Publish(Box::new(
                 parse_beside(frame, "payload").map_err(of_frame)?,
             ))),
-            "subscribe" | "credit" | "unsubscribe" | "ping" | "work" | "capacity" | "watch_members" => {
+            "subscribe" | "credit" | "drain" | "unsubscribe" | "ping" | "work" | "capacity" | "watch_members" => {
                 Self::from_fields(parse(frame)?)
             }
             answer if ANSWERS.contains(&answer) => Ok(Self::Answer(Box::new(Answered::parse(parse(frame)?)?))),
             other => {
                 let words = format!(
-                    "`op` is `{}`; use subscribe, credit, unsubscribe, publish, watch_members or ping, and for work \
+                    "`op` is `{}`; use subscribe, credit, drain, unsubscribe, publish, watch_members or ping, and for work \
                      groups work, capacity, done, retry, working or give_up",
                     excerpt(other)
                 );
@@ -203,13 +210,14 @@ impl<'a> ClientFrame<'a> {
                 credit,
                 presence,
                 enter,
+                at_once,
             } => Self::Subscribe(Subscribe {
                 id,
                 patterns: parse_patterns(&patterns)?,
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
                 filter: SubscriptionFilter {
                     skips_history: false,
-                    answers_at_once: false,
+                    answers_at_once: at_once == Some(true),
                     skips_own: echo == Some(false),
                     search: None,
                     presence: Patterns::presence(
@@ -226,6 +234,7 @@ impl<'a> ClientFrame<'a> {
                 credit,
             }),
             Fields::Credit { id, n } => Self::Credit { id, credit: n },
+            Fields::Drain { id } => Self::Drain { id },
             Fields::Unsubscribe { id } => Self::Unsubscribe { id },
             Fields::Ping { reference } => Self::Ping { reference },
             Fields::Work {

@@ -9,16 +9,17 @@ use bellwether_delivery::{Reason, Refusal};
 
 use super::client_frame::{ClientFrame, RequestError, RequestId, StartWork};
 
-/// Maximum number of subscriptions and workers on one socket.
+/// Maximum number of subscriptions and workers on one socket. A program that speaks `bellwether.v2` has the limit of its principal.
 pub(crate) const MAX_SUBSCRIPTIONS: usize = 1024;
 /// Maximum credit of one subscription.
 const MAX_CREDIT: u32 = 1 << 30;
 
 /// The state of one socket's protocol.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ProtocolState {
-    /// Remaining credit by subscription id. `None`: unlimited.
-    credits: BTreeMap<String, Option<u32>>,
+    max_subscriptions: usize,
+    /// Remaining credit by subscription id. `None`: unlimited. The last delivery may have overdrawn it.
+    credits: BTreeMap<String, Option<i32>>,
     /// The groups that the client works on, by the ids of its workers.
     workers: BTreeMap<String, GroupName>,
 }
@@ -35,7 +36,21 @@ pub fn check_socket_frames(bytes: &[u8]) {
     }
 }
 
+impl Default for ProtocolState {
+    fn default() -> Self {
+        Self::new(MAX_SUBSCRIPTIONS)
+    }
+}
+
 impl ProtocolState {
+    pub(crate) fn new(max_subscriptions: usize) -> Self {
+        Self {
+            max_subscriptions,
+            credits: BTreeMap::new(),
+            workers: BTreeMap::new(),
+        }
+    }
+
     /// Parses a text frame and applies it to the state. The caller carries it out and answers it. The id of a new
     /// subscription is in use from now on; the id of a subscription that ends is free again.
     pub(crate) fn on_frame<'a>(&mut self, text: &'a str) -> Result<ClientFrame<'a>, RequestError> {
@@ -46,6 +61,7 @@ impl ProtocolState {
             }
             ClientFrame::WatchMembers { id, .. } => (id, self.add_subscription(id, None)),
             ClientFrame::Credit { id, credit } => (id, self.add_credit(id, *credit)),
+            ClientFrame::Drain { id } => (id, self.credits.get(id).map(drop).ok_or_else(|| unknown(id))),
             ClientFrame::Unsubscribe { id } => (id, self.end(id)),
             ClientFrame::Work(work) => (&work.id, self.add_worker(work)),
             ClientFrame::Capacity { id, .. } => (id, self.check_worker(id)),
@@ -64,14 +80,18 @@ impl ProtocolState {
         }
     }
 
-    /// Whether the subscription has credit for another delivery.
-    pub(crate) fn may_deliver(&self, id: &str) -> bool {
-        self.credits.get(id).is_some_and(|credit| *credit != Some(0))
+    /// The credit that a subscription has left.
+    pub(crate) fn credit(&self, id: &str) -> usize {
+        match self.credits.get(id) {
+            Some(Some(credit)) => usize::try_from(*credit).unwrap_or(0),
+            Some(None) => usize::MAX,
+            None => 0,
+        }
     }
 
     /// Whether a subscription waits for credit.
     pub(crate) fn lacks_credit(&self) -> bool {
-        self.credits.values().any(|credit| *credit == Some(0))
+        self.credits.values().flatten().any(|credit| *credit <= 0)
     }
 
     /// Whether a frame gives credit to a present subscription. Its effect does not depend on the frames before it.
@@ -79,9 +99,9 @@ impl ProtocolState {
         ClientFrame::credited(text).is_some_and(|id| self.credits.contains_key(&id))
     }
 
-    pub(crate) fn use_credit(&mut self, id: &str) {
+    pub(crate) fn use_credit(&mut self, id: &str, used: usize) {
         if let Some(Some(credit)) = self.credits.get_mut(id) {
-            *credit = credit.saturating_sub(1);
+            *credit = credit.saturating_sub(i32::try_from(used).unwrap_or(i32::MAX));
         }
     }
 
@@ -127,8 +147,9 @@ impl ProtocolState {
             let words = "`id` is already in use by another subscription; unsubscribe that one, or choose another id";
             return Err(Refusal::new(Reason::BadId, words));
         }
-        if self.credits.len() + self.workers.len() >= MAX_SUBSCRIPTIONS {
-            let words = format!("this socket already has {MAX_SUBSCRIPTIONS} subscriptions, which is the maximum");
+        let most = self.max_subscriptions;
+        if self.credits.len() + self.workers.len() >= most {
+            let words = format!("this socket already has {most} subscriptions, which is the maximum");
             return Err(Refusal::new(Reason::LimitExceeded, words));
         }
         Ok(())
@@ -139,7 +160,7 @@ impl ProtocolState {
         if credit.is_some_and(|credit| credit > MAX_CREDIT) {
             return Err(too_much());
         }
-        self.credits.insert(id.to_owned(), credit);
+        self.credits.insert(id.to_owned(), credit.map(u32::cast_signed));
         Ok(())
     }
 
@@ -149,7 +170,7 @@ impl ProtocolState {
             let words = "the subscription was created without `credit`, so its deliveries are unlimited";
             return Err(Refusal::bad_field(words));
         };
-        let sum = credit.checked_add(more).filter(|sum| *sum <= MAX_CREDIT);
+        let sum = (credit.checked_add_unsigned(more)).filter(|sum| *sum <= MAX_CREDIT.cast_signed());
         *credit = sum.ok_or_else(too_much)?;
         Ok(())
     }

@@ -52,9 +52,27 @@ pub(crate) enum ServerFrame<'a> {
     Error {
         #[serde(flatten)]
         request: &'a RequestId,
+        /// Only in `bellwether.v2`: the status that HTTP has for it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        status: Option<u16>,
         #[serde(flatten)]
         error: &'a Refusal,
     },
+    /// In `bellwether.v2`: the answer to a message of a run, if it says more than an id of this node.
+    Receipt {
+        number: u32,
+        #[serde(flatten)]
+        receipt: &'a PublishReceipt,
+    },
+    /// In `bellwether.v2`: a message of a run has failed.
+    Refused {
+        number: u32,
+        status: u16,
+        #[serde(flatten)]
+        error: &'a Refusal,
+    },
+    /// In `bellwether.v2`: the last frame. What is not answered was not published. A close code could also come from a proxy.
+    Bye,
     Pong {
         #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
         reference: Option<&'a str>,

@@ -9,29 +9,33 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bellwether::Delivery;
-use bellwether::work::Job;
-use bellwether_access::{Caller, Session};
+use bellwether_access::Session;
 use bellwether_delivery::{
-    ClientSocket, ClientSubscription, ClientWorker, Message, PendingPublishes, ReadError, ReadySet, Refusal,
-    ResumeToken, SessionWatch, SubscriptionEvent, WebSocket, close_code,
+    ClientSocket, Message, PendingPublishes, Place, ReadError, ReadySet, Refusal, SessionWatch, SubscriptionEvent,
+    WebSocket, close_code, may_join_node,
 };
-use bellwether_message::views::member_list::MemberList;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::client_frame::RequestId;
+use super::lanes::Lanes;
+use super::message_frame::{FRAME_BYTES, MessageFrame};
 use super::protocol::{MAX_SUBSCRIPTIONS, ProtocolState};
 use super::read_ahead::ReadAhead;
 use super::server_frame::{ServerFrame, job_text, message_text, notice_text, presence_text};
+use super::sources::{Source, SourceEvent, Sources};
 use crate::api::Api;
 use crate::durable::job_answer::Answering;
-use crate::operating::member_watch::MemberWatch;
 
+/// A socket of `bellwether.v2` that has no subscription is closed after this time without a frame, like an idle connection of HTTP.
+const UNUSED_AFTER: Duration = Duration::from_secs(10);
 /// A client that has sent nothing for this long is pinged.
 const PING_AFTER: Duration = Duration::from_secs(20);
 /// A client that has sent nothing for this long is disconnected.
 const DISCONNECT_AFTER: Duration = Duration::from_secs(50);
 /// Maximum number of answers to jobs under way. At the limit, no further frame is read.
 const MAX_ANSWERING: usize = 1_024;
+/// This many messages in a binary frame take about as long as one in JSON.
+const BINARY_PER_COUNT: usize = 8;
 
 /// Serves one socket until it is closed.
 pub(super) struct SocketTask {
@@ -40,8 +44,11 @@ pub(super) struct SocketTask {
     watch: SessionWatch,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     protocol: ProtocolState,
-    /// The subscriptions and workers, with the ids that the client has given them.
-    sources: ReadySet<(String, Source)>,
+    sources: Sources,
+    /// Set if the client speaks `bellwether.v2`.
+    lanes: Option<Box<Lanes>>,
+    /// The code and the words with which the socket closes, once all published messages are answered.
+    ending: Option<Box<(u16, String)>>,
     pending: PendingPublishes<Option<String>>,
     /// The answers to jobs that are under way.
     answers: ReadySet<(RequestId, Answering)>,
@@ -54,23 +61,35 @@ pub(super) struct SocketTask {
 }
 
 impl SocketTask {
-    pub(super) fn new(api: Api, session: Arc<Session>, socket: WebSocket, stop: CancellationToken) -> Self {
+    pub(super) fn new(
+        api: Api,
+        session: Arc<Session>,
+        socket: WebSocket,
+        stop: CancellationToken,
+        is_binary: bool,
+    ) -> Self {
+        let max_subscriptions = match is_binary && session.user().is_none() {
+            true => MAX_SUBSCRIPTIONS.max(session.limits().subscriptions as usize),
+            false => MAX_SUBSCRIPTIONS,
+        };
         let hello = ServerFrame::Hello {
             node: api.node.id(),
             epoch: api.node.epoch(),
             max_frame_bytes: api.max_line_bytes(),
-            max_subscriptions: MAX_SUBSCRIPTIONS,
+            max_subscriptions,
             takes_first: true,
         };
         let hello = hello.text();
         let max_unread = session.limits().queued_bytes;
         let mut this = Self {
+            lanes: is_binary.then(|| Box::new(Lanes::new(&api.node, &session))),
+            ending: None,
             api,
             socket: ClientSocket::new(socket),
             watch: SessionWatch::new(session),
             stop: Box::pin(stop.cancelled_owned()),
-            protocol: ProtocolState::default(),
-            sources: ReadySet::default(),
+            protocol: ProtocolState::new(max_subscriptions),
+            sources: Sources::default(),
             pending: PendingPublishes::default(),
             answers: ReadySet::default(),
             read_ahead: None,
@@ -84,12 +103,15 @@ impl SocketTask {
 
     pub(super) async fn run(mut self) {
         poll_fn(|context| {
+            if self.lanes.is_some() {
+                may_join_node();
+            }
             loop {
                 self.poll_events(context);
-                if self.socket.is_closing() {
+                if self.socket.is_closing() || self.ending.is_some() {
                     // Its jobs and the messages for its queue groups go to other clients now, not after the closing
                     // handshake.
-                    self.sources.retain(|_| false);
+                    self.sources.retain(|_, _| false);
                 }
                 if ready!(self.socket.poll_written(context)).is_break() {
                     return Poll::Ready(());
@@ -104,9 +126,12 @@ impl SocketTask {
         if self.socket.is_closing() {
             return;
         }
+        if self.ending.is_some() {
+            return self.poll_ending(context);
+        }
         if let Poll::Ready(err) = self.watch.poll_unauthenticated(context) {
             self.push_error(&RequestId::default(), &err);
-            return self.socket.close(close_code::POLICY, err.words());
+            return self.end(close_code::POLICY, err.words(), context);
         }
         if self.watch.must_recheck() {
             self.end_denied_sources();
@@ -124,6 +149,7 @@ impl SocketTask {
             self.poll_received(context);
             let could_read = self.may_read();
             self.poll_published(context);
+            self.poll_lanes(context);
             self.poll_answered(context);
             // Finished operations may leave capacity to read on. Until it is read, the socket does not wake this task.
             if could_read || !self.may_read() {
@@ -134,18 +160,48 @@ impl SocketTask {
         self.poll_credit(context);
         // The rest of the subscriptions' buffers is delivered before the socket closes.
         if self.socket.has_capacity() && self.stop.as_mut().poll(context).is_ready() {
-            self.socket.close(close_code::AWAY, "the node is shutting down");
+            return self.end(close_code::AWAY, "the node is shutting down", context);
         }
         self.check_silence(context);
+    }
+
+    /// Closes the socket in such a way that the client knows: what is not answered was not published.
+    fn end(&mut self, code: u16, words: &str, context: &mut Context<'_>) {
+        self.ending = Some(Box::new((code, words.to_owned())));
+        self.pending.drop_unpublished();
+        if let Some(lanes) = &mut self.lanes {
+            lanes.drop_unpublished();
+        }
+        self.poll_ending(context);
+    }
+
+    fn poll_ending(&mut self, context: &mut Context<'_>) {
+        self.poll_published(context);
+        self.poll_lanes(context);
+        // A client that does not take its answers cannot keep the socket open.
+        let is_stuck = !self.socket.may_answer(self.max_unread) && !self.socket.turn.is_over();
+        let is_answered = self.is_answered();
+        if let Some(ending) = self.ending.take_if(|_| is_answered || is_stuck) {
+            if is_answered && self.lanes.is_some() {
+                self.push(ServerFrame::Bye.text());
+            }
+            let (code, words) = *ending;
+            self.socket.close(code, &words);
+        }
+    }
+
+    /// Whether every message of the client is answered.
+    fn is_answered(&self) -> bool {
+        self.pending.is_empty() && self.lanes.as_ref().is_none_or(|lanes| lanes.is_empty())
     }
 
     /// Ends the subscriptions to which the client has lost all access, and the work that it may no longer do.
     fn end_denied_sources(&mut self) {
         let caller = self.watch.session().caller();
         let mut ended = Vec::new();
-        self.sources.retain(|(id, source)| {
+        self.sources.retain(|id, source| {
             let access = source.check_access(caller);
-            access.map_err(|err| ended.push((id.clone(), err))).is_ok()
+            access.map_err(|err| ended.push((id.to_owned(), err))).is_ok()
         });
         for (id, error) in &ended {
             self.push(ServerFrame::Ended { id, error }.text());
@@ -157,9 +213,28 @@ impl SocketTask {
     fn poll_received(&mut self, context: &mut Context<'_>) {
         while self.socket.may_answer(self.max_unread)
             && self.may_read()
-            && let Some(text) = self.take_read_ahead().or_else(|| self.poll_frame(context))
+            && let Some(frame) = (self.take_read_ahead().map(Message::Text)).or_else(|| self.poll_frame(context))
         {
-            self.on_frame(context, &text);
+            match (frame, &mut self.lanes) {
+                (Message::Text(text), _) => self.on_frame(context, &text),
+                (Message::Binary(runs), Some(lanes)) => {
+                    lanes.push(runs);
+                    self.poll_lanes(context);
+                }
+                _ => {
+                    let words = "binary frames are not supported; send binary payloads as payload_base64";
+                    self.socket.close(close_code::UNSUPPORTED, words);
+                }
+            }
+        }
+    }
+
+    fn poll_lanes(&mut self, context: &mut Context<'_>) {
+        if let Some(lanes) = &mut self.lanes
+            && !self.socket.is_closing()
+            && let Err(err) = lanes.poll(&mut self.socket, context)
+        {
+            self.socket.close(close_code::INVALID, &err.to_string());
         }
     }
 
@@ -192,17 +267,13 @@ impl SocketTask {
         }
     }
 
-    /// The next frame of the client, if one has arrived. Anything but text closes the socket.
-    fn poll_frame(&mut self, context: &mut Context<'_>) -> Option<String> {
+    /// The next frame of the client, if one has arrived. An error closes the socket.
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Option<Message> {
         let Poll::Ready(received) = self.socket.poll_received(context) else {
             return None;
         };
         match received {
-            Ok(Message::Text(text)) => return Some(text),
-            Ok(_) => {
-                let words = "binary frames are not supported; send binary payloads as payload_base64";
-                self.socket.close(close_code::UNSUPPORTED, words);
-            }
+            Ok(frame) => return Some(frame),
             Err(err @ ReadError::TooLarge(_)) => self.socket.close(close_code::SIZE, &err.to_string()),
             Err(err @ ReadError::NotUtf8) => self.socket.close(close_code::INVALID, &err.to_string()),
             Err(err) => self.socket.close(close_code::PROTOCOL, &err.to_string()),
@@ -212,7 +283,9 @@ impl SocketTask {
 
     /// Whether the pending requests of the client leave capacity for more.
     fn may_read(&self) -> bool {
-        self.pending.has_capacity() && self.answers.len() < MAX_ANSWERING
+        self.pending.has_capacity()
+            && self.answers.len() < MAX_ANSWERING
+            && self.lanes.as_ref().is_none_or(|lanes| lanes.has_capacity())
     }
 
     fn poll_published(&mut self, context: &mut Context<'_>) {
@@ -248,9 +321,29 @@ impl SocketTask {
     /// Takes events from the subscriptions and workers that have some.
     fn poll_sources(&mut self, context: &mut Context<'_>) {
         while self.socket.has_capacity() {
-            let protocol = &self.protocol;
-            let next = self.sources.poll_next(context, |(id, source), context| {
-                source.poll_event(context, protocol.may_deliver(id))
+            let next = self.sources.ready.poll_next(context, |(id, source), context| {
+                let credit = self.protocol.credit(id);
+                Poll::Ready(match (ready!(source.poll_event(context, credit > 0)), source) {
+                    (
+                        SourceEvent::Subscription(SubscriptionEvent::Delivery(Delivery::Message(first))),
+                        Source::Subscription(subscription),
+                    ) if self.lanes.is_some() => {
+                        let skips_own = subscription.skips_own();
+                        let is_wanted = |delivery: &Delivery| {
+                            self.watch.may_receive(delivery)
+                                && !(skips_own && self.pending.is_own(delivery, &self.api.node))
+                        };
+                        let max_bytes = Place::current().batch_bytes(FRAME_BYTES).min(credit);
+                        SourceEvent::Messages(MessageFrame::collect(
+                            (id, subscription),
+                            first,
+                            max_bytes,
+                            is_wanted,
+                            context,
+                        ))
+                    }
+                    (event, _) => event,
+                })
             });
             let Poll::Ready((key, event)) = next else { return };
             self.on_event(key, event);
@@ -258,7 +351,7 @@ impl SocketTask {
     }
 
     fn on_event(&mut self, key: u64, event: SourceEvent) {
-        let Some((id, source)) = self.sources.get_mut(key) else {
+        let Some((id, source)) = self.sources.ready.get_mut(key) else {
             return;
         };
         self.socket.turn.count(match &event {
@@ -266,6 +359,22 @@ impl SocketTask {
             _ => 0,
         });
         let (text, has_ended) = match event {
+            SourceEvent::Messages(frame) => {
+                self.protocol.use_credit(id, frame.size());
+                self.socket.turn.count(frame.size());
+                self.socket.turn.count_work(frame.messages / BINARY_PER_COUNT);
+                if !frame.bytes.is_empty() {
+                    self.socket.push_with(Message::Binary(frame.bytes), frame.inserted);
+                }
+                if let Some(next) = frame.next {
+                    self.on_event(key, SourceEvent::Subscription(next));
+                }
+                return;
+            }
+            SourceEvent::Drained => {
+                let id = id.clone();
+                return self.unsubscribe(&id);
+            }
             SourceEvent::Subscription(SubscriptionEvent::Heartbeat) => {
                 if let Source::Subscription(subscription) = source
                     && let Some(report) = subscription.next_report()
@@ -285,12 +394,15 @@ impl SocketTask {
                     return;
                 }
                 if let Delivery::Message(envelope) = &delivery {
-                    self.protocol.use_credit(id);
+                    self.protocol.use_credit(id, 1);
                     let (text, inserted) = message_text(id, source.token(), envelope);
                     return self.socket.push_with(Message::Text(text), inserted);
                 }
-                let text = notice_text(id, source.cursor().as_deref(), &delivery);
-                (text.unwrap_or_default(), false)
+                let text = notice_text(id, source.cursor().as_deref(), &delivery).unwrap_or_default();
+                if self.lanes.is_some() {
+                    self.protocol.use_credit(id, text.len());
+                }
+                (text, false)
             }
             SourceEvent::Subscription(SubscriptionEvent::Presence(update)) => (presence_text(id, &update), false),
             SourceEvent::Job(Ok(job)) => {
@@ -300,15 +412,16 @@ impl SocketTask {
             SourceEvent::Members(Ok(list)) => (ServerFrame::Members { id, list: &list }.text(), false),
             SourceEvent::Subscription(SubscriptionEvent::Refused(error)) => {
                 let request = &RequestId::subscription(id.as_str());
-                (ServerFrame::Error { request, error: &error }.text(), true)
+                (error_text(request, &error, self.lanes.is_some()), true)
             }
             SourceEvent::Subscription(SubscriptionEvent::Ended(error))
             | SourceEvent::Job(Err(error))
             | SourceEvent::Members(Err(error)) => (ServerFrame::Ended { id, error: &error }.text(), true),
         };
         if has_ended {
-            self.protocol.remove(id);
-            self.sources.remove(key);
+            let id = id.clone();
+            self.protocol.remove(&id);
+            self.sources.remove(&id);
         }
         self.push(text);
     }
@@ -318,7 +431,15 @@ impl SocketTask {
         if !self.may_read() {
             self.socket.forgive_silence();
         }
-        let silence = self.socket.silence(&[PING_AFTER, DISCONNECT_AFTER], context);
+        let limits = match self.lanes {
+            Some(_) => &[UNUSED_AFTER, PING_AFTER, DISCONNECT_AFTER][..],
+            None => &[PING_AFTER, DISCONNECT_AFTER],
+        };
+        let silence = self.socket.silence(limits, context);
+        let is_unused = self.lanes.is_some() && self.sources.is_empty() && self.is_answered();
+        if is_unused && silence >= UNUSED_AFTER {
+            return self.end(close_code::AWAY, "the socket is not in use", context);
+        }
         let was_pinged = std::mem::replace(&mut self.is_pinged, silence >= PING_AFTER);
         if silence >= DISCONNECT_AFTER {
             let words = "the client has sent nothing, not even an answer to a ping";
@@ -334,60 +455,11 @@ impl SocketTask {
     }
 
     fn push_error(&mut self, request: &RequestId, error: &Refusal) {
-        self.push(ServerFrame::Error { request, error }.text());
+        self.push(error_text(request, error, self.lanes.is_some()));
     }
 }
 
-/// A subscription, a worker of a work group, or a watch of the members. They share the ids that the client has given them.
-pub(super) enum Source {
-    Subscription(ClientSubscription),
-    Worker(Box<ClientWorker>),
-    Members(Box<MemberWatch>),
-}
-
-/// An event of a [`Source`] for the client.
-pub(super) enum SourceEvent {
-    Subscription(SubscriptionEvent),
-    /// A job; after an error, there are no more.
-    Job(Result<Job, Refusal>),
-    /// A list of members; after an error, there are no more.
-    Members(Result<MemberList, Refusal>),
-}
-
-impl Source {
-    /// The next event. Jobs need no credit: the capacity of the worker limits them.
-    pub(super) fn poll_event(&mut self, context: &mut Context<'_>, has_credit: bool) -> Poll<SourceEvent> {
-        match self {
-            Self::Subscription(subscription) => subscription
-                .poll_event(context, has_credit)
-                .map(SourceEvent::Subscription),
-            Self::Worker(worker) => worker.poll_job(context).map(SourceEvent::Job),
-            Self::Members(watch) => watch.poll_list(context).map(SourceEvent::Members),
-        }
-    }
-
-    /// Fails if the client may no longer receive anything from it.
-    pub(super) fn check_access(&self, caller: &Caller) -> Result<(), Refusal> {
-        match self {
-            Self::Subscription(subscription) => Ok(subscription.check_access(caller)?),
-            Self::Worker(worker) => worker.check_access(caller),
-            Self::Members(_) => Ok(caller.may_look()?),
-        }
-    }
-
-    /// The position after the last delivery of a subscription.
-    fn token(&mut self) -> Option<&mut ResumeToken> {
-        match self {
-            Self::Subscription(subscription) => subscription.token(),
-            Self::Worker(_) | Self::Members(_) => None,
-        }
-    }
-
-    /// The text of the [token](Self::token).
-    pub(super) fn cursor(&mut self) -> Option<String> {
-        match self {
-            Self::Subscription(subscription) => subscription.cursor(),
-            Self::Worker(_) | Self::Members(_) => None,
-        }
-    }
+fn error_text(request: &RequestId, error: &Refusal, is_binary: bool) -> String {
+    let status = is_binary.then(|| error.reason().status());
+    ServerFrame::Error { request, status, error }.text()
 }

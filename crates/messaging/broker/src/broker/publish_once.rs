@@ -1,10 +1,12 @@
 //! Publishes a message once, however often its publisher tries.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bellwether_message::{Draft, Envelope, Instance, MessageId};
 
 use super::publish::Condition;
+use super::publish_many::Wakeups;
 use super::{Broker, Exchange, PublishError};
 use crate::spool::Publisher;
 
@@ -15,6 +17,15 @@ pub struct Attempt<'a> {
     pub key: Option<&'a str>,
     /// How long ago the message was sent first, if the publisher does not know whether it was published then.
     pub first_sent: Option<Duration>,
+}
+
+/// The idempotency keys `PREFIX/FIRST`, `PREFIX/FIRST+1` and so on, of messages that are published together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NumberedKeys<'a> {
+    /// The text before the last `/`.
+    pub prefix: &'a str,
+    /// The number of the first message.
+    pub first: u32,
 }
 
 /// Why nothing was published now.
@@ -82,6 +93,31 @@ impl Broker {
             Attempt::default(),
             Some(newest_seen),
         )
+    }
+
+    /// Like [`publish_many`](Self::publish_many), for first attempts with idempotency keys. It stops before a message whose key
+    /// is known, and at a refusal: [publish](Self::publish_once) that message by itself.
+    pub fn publish_many_once<'a>(
+        &self,
+        instance: Instance,
+        draft: &Draft,
+        keys: NumberedKeys<'_>,
+        payloads: impl Iterator<Item = &'a [u8]>,
+        wakeups: &mut Wakeups,
+    ) -> Range<u64> {
+        let exchange = self.exchange(instance);
+        let now = self.now();
+        let key_of = exchange.keys.keys_after(draft.topic.as_str(), keys.prefix);
+        let keys_in_order = || (keys.first..=u32::MAX).map(&key_of);
+        // Locked until the messages are published: another attempt at the same time has to find them.
+        let mut known = exchange.keys.part_after(keys.prefix);
+        let new = (payloads.zip(keys_in_order()))
+            .map_while(|(payload, key)| known.find(key, now).is_none().then_some(payload));
+        let (seqs, _) = self.publish_many(Publisher::Answered, instance, draft, new, wakeups);
+        for (seq, key) in seqs.clone().zip(keys_in_order()) {
+            known.add(key, (exchange.source.epoch, seq), now);
+        }
+        seqs
     }
 
     fn publish_unless_known(

@@ -203,6 +203,12 @@ impl Internals<'_> {
         }
     }
 
+    /// Whether another node has asked for a key that begins with `PREFIX/`. Then its publisher may have given up attempts that are
+    /// still on their way to this node.
+    pub(super) fn was_repeated_elsewhere(self, prefix: &str) -> bool {
+        self.node.messaging().elsewhere.attempts.lock().has_others_after(prefix)
+    }
+
     /// The message that an earlier attempt has published on a topic, at any node. `None` if that node no longer retains it,
     /// or does not answer.
     pub async fn first_message(self, id: &MessageId, topic: &Topic) -> Option<Envelope> {

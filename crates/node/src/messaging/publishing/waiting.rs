@@ -8,6 +8,7 @@ use bellwether_mesh::Mesh;
 use bellwether_message::{Draft, Instance, MessageId};
 use tokio::time::Instant;
 
+use crate::internals::Internals;
 use crate::node::Node;
 
 /// How often a waiting publisher checks for capacity.
@@ -24,7 +25,7 @@ impl Node {
     /// capacity; a quarter of each subscription's buffer is reserved for that. Cancel safe.
     pub async fn room(&self, instance: Instance, topic: &str, within: Duration) -> bool {
         let deadline = Instant::now() + within;
-        while !self.has_capacity(instance, topic) {
+        while !self.internals().has_capacity(instance, topic) {
             if Instant::now() >= deadline {
                 return false;
             }
@@ -50,12 +51,16 @@ impl Node {
         }
         Ok(self.publish(instance, draft)?)
     }
+}
 
-    fn has_capacity(&self, instance: Instance, topic: &str) -> bool {
-        self.mesh().is_none_or(|mesh: &Mesh| mesh.has_capacity(instance))
-            && !self.broker().is_swamped(instance)
-            && !self.broker().is_held_by_spools(instance, topic)
-            && self.broker().has_capacity(instance, topic, self.uptime())
+impl Internals<'_> {
+    /// Whether there is [room](Node::room) now.
+    pub fn has_capacity(self, instance: Instance, topic: &str) -> bool {
+        let broker = self.node.broker();
+        self.node.mesh().is_none_or(|mesh: &Mesh| mesh.has_capacity(instance))
+            && !broker.is_swamped(instance)
+            && !broker.is_held_by_spools(instance, topic)
+            && broker.has_capacity(instance, topic, self.node.uptime())
     }
 }
 

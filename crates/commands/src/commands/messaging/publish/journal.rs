@@ -28,7 +28,7 @@ use crate::systemd::Systemd;
 
 /// Time for the node to answer the last records after a signal. Without an answer, the next run sends them again.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Time for which a record waits for further ones. `journalctl` writes them one by one, and a request costs more than a record.
+/// Time for which a record waits for further ones. `journalctl` writes them one by one, and a batch costs more than a record.
 const COLLECT_FOR: Duration = Duration::from_millis(50);
 /// In systemd 250 to 252, as in RHEL 9, `--follow` implies `--boot`, which `--merge` refuses. This option undoes that if it follows.
 const ALL_BOOTS: &str = "--boot=all";

@@ -26,6 +26,9 @@ pub(super) struct Tally {
     /// Id of a message that was published alone; if it is published later, the id for `bellwether later`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<String>,
+    /// Blank lines.
+    #[serde(skip)]
+    pub(super) skipped: u64,
     /// Failed messages that were published, but not confirmed by enough peers.
     #[serde(skip)]
     unconfirmed: u64,
@@ -57,11 +60,15 @@ impl Tally {
         }
     }
 
-    /// Counts and reports lines that may or may not be published.
-    pub(super) fn record_unknown(&mut self, lines: u64, err: &PublishError) {
-        let first = self.published + self.failed + 1;
+    /// The number of the last line that is counted.
+    pub(super) fn line(&self) -> u64 {
+        self.published + self.failed + self.skipped
+    }
+
+    /// Counts and reports lines that may or may not be published, from the line `first` on.
+    pub(super) fn record_unknown(&mut self, first: u64, lines: u64, err: &PublishError) {
         (self.failed, self.unknown) = (self.failed + lines, self.unknown + lines);
-        let last = self.published + self.failed;
+        let last = self.line();
         print_stderr(format_args!(
             "lines {first} to {last} may not be published, and are not sent twice: {err}"
         ));
@@ -79,14 +86,14 @@ impl Tally {
     /// tally yet.
     pub(super) fn warn_of_encoding(&mut self, index: u64) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            let line = self.published + self.failed + index + 1;
+            let line = self.line() + index + 1;
             print_stderr(format_args!("line {line} is {NOT_TEXT}"));
         }
     }
 
     /// Prints the warnings about the next line, unless an earlier line had one of their kind.
     pub(super) fn warn_once(&mut self, published: Option<&Published>) {
-        let line = self.published + self.failed + 1;
+        let line = self.line() + 1;
         let warnings = published.map(|published| [published.warning.clone(), unreached_warning(published)]);
         let said = [&mut self.has_node_warned, &mut self.has_named_unreached];
         for (warning, is_said) in warnings.into_iter().flatten().zip(said) {
@@ -112,7 +119,7 @@ impl Tally {
     /// Reports why the last counted line failed.
     fn report_failure(&mut self, err: &LineError) {
         self.unconfirmed += u64::from(matches!(err, LineError::Publish(PublishError::Unconfirmed { .. })));
-        let line = self.published + self.failed;
+        let line = self.line();
         match self.failed {
             ..=MAX_FAILURES_REPORTED => print_stderr(format_args!("line {line}: {err}")),
             n if n == MAX_FAILURES_REPORTED + 1 => {

@@ -7,6 +7,12 @@ use super::*;
 /// Invalid frames, one per line: the expected error code, a tab, the frame.
 const BAD_FRAMES: &str = include_str!("bad_frames.txt");
 
+impl ProtocolState {
+    fn may_deliver(&self, id: &str) -> bool {
+        self.credit(id) > 0
+    }
+}
+
 fn subscribe(id: &str, credit: Option<u32>) -> String {
     json!({"op": "subscribe", "id": id, "patterns": ["events/a:*"], "credit": credit}).to_string()
 }
@@ -23,17 +29,17 @@ fn deliveries_are_limited_by_credit() {
         Ok(ClientFrame::Subscribe(_))
     ));
     assert!(state.may_deliver("s") && !state.may_deliver("t"));
-    state.use_credit("s");
+    state.use_credit("s", 1);
     assert!(!state.may_deliver("s"));
     let credit = r#"{"op":"credit","id":"s","n":2}"#;
     assert!(matches!(state.on_frame(credit), Ok(ClientFrame::Credit { .. })));
-    state.use_credit("s");
+    state.use_credit("s", 1);
     assert!(state.may_deliver("s"));
     let most = format!(r#"{{"op":"credit","id":"s","n":{MAX_CREDIT}}}"#);
     assert_eq!(reason(&mut state, &most), "bad_field");
     assert!(state.may_deliver("s"), "what was refused changed nothing");
     state.on_frame(&subscribe("free", None)).unwrap();
-    state.use_credit("free");
+    state.use_credit("free", 1);
     assert!(state.may_deliver("free"));
     let credit = r#"{"op":"credit","id":"free","n":2}"#;
     assert_eq!(reason(&mut state, credit), "bad_field");
@@ -179,7 +185,7 @@ proptest! {
                 prop_assert_eq!(state.may_deliver(id), expected);
             }
             if state.may_deliver(&delivered) {
-                state.use_credit(&delivered);
+                state.use_credit(&delivered, 1);
                 if let Some(Some(credit)) = model.get_mut(&delivered) {
                     *credit -= 1;
                 }

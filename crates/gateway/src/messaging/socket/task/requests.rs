@@ -2,45 +2,78 @@
 
 use std::task::Context;
 
-use bellwether_delivery::{ClientSubscription, ClientWorker, PublishOptions, Refusal};
+use bellwether_delivery::{ClientSubscription, ClientWorker, PublishOptions, Refusal, admit_subscriber};
 
-use super::{SocketTask, Source};
+use super::SocketTask;
 use crate::messaging::message_line::MessageLine;
 use crate::messaging::socket::client_frame::{Answered, ClientFrame, RequestError, RequestId, StartWork, Subscribe};
 use crate::messaging::socket::server_frame::ServerFrame;
+use crate::messaging::socket::sources::Source;
 use crate::operating::member_watch::MemberWatch;
 
 impl SocketTask {
     /// Carries out a frame of the client, or answers with its error.
     pub(super) fn on_frame(&mut self, context: &mut Context<'_>, text: &str) {
-        match self.protocol.on_frame(text) {
+        let frame = self.protocol.on_frame(text);
+        if let Ok(
+            ClientFrame::Subscribe(Subscribe { id, .. })
+            | ClientFrame::Work(StartWork { id, .. })
+            | ClientFrame::WatchMembers { id, .. },
+        ) = &frame
+            && let Err(err) = self.admit_as_subscriber()
+        {
+            return self.refuse(id.clone(), &err);
+        }
+        match frame {
             Ok(ClientFrame::Subscribe(subscribe)) => self.subscribe(subscribe),
-            Ok(ClientFrame::Unsubscribe { id }) => {
-                self.sources.retain(|(known, _)| *known != id);
-                self.push(ServerFrame::Unsubscribed { id: &id }.text());
-            }
+            Ok(ClientFrame::Drain { id }) => self.drain(&id),
+            Ok(ClientFrame::Unsubscribe { id }) => self.unsubscribe(&id),
             Ok(ClientFrame::Publish(line)) => self.publish(context, *line),
             Ok(ClientFrame::Ping { reference }) => {
                 let reference = reference.as_deref();
                 self.push(ServerFrame::Pong { reference }.text());
             }
-            Ok(ClientFrame::Credit { id, .. }) => self.sources.wake(|(known, _)| *known == id),
+            Ok(ClientFrame::Credit { id, .. }) => self.sources.wake(&id),
             Ok(ClientFrame::Work(work)) => self.start_work(work),
             Ok(ClientFrame::Capacity { id, jobs }) => {
-                let found = self.sources.iter().find(|(known, _)| *known == id);
-                if let Some((_, Source::Worker(worker))) = found {
+                if let Some(Source::Worker(worker)) = self.sources.find(&id) {
                     worker.set_capacity(jobs);
                 }
             }
             Ok(ClientFrame::Answer(answered)) => self.answer(*answered),
             Ok(ClientFrame::WatchMembers { id, selection }) => {
                 match MemberWatch::open(&self.api, self.watch.session(), selection) {
-                    Ok(watch) => drop(self.sources.insert((id, Source::Members(Box::new(watch))))),
+                    Ok(watch) => self.sources.insert(id, Source::Members(Box::new(watch))),
                     Err(err) => self.refuse(id, &err),
                 }
             }
             Err(RequestError { request, err }) => self.push_error(&request, &err),
         }
+    }
+
+    /// A client of `bellwether.v2` was admitted as a publisher, for which a full node still has places.
+    fn admit_as_subscriber(&self) -> Result<(), Refusal> {
+        match self.lanes.is_some() && self.sources.is_empty() {
+            true => admit_subscriber(&self.api.node),
+            false => Ok(()),
+        }
+    }
+
+    fn drain(&mut self, id: &str) {
+        let has_more = match self.sources.find(id) {
+            Some(Source::Subscription(subscription)) => subscription.drain(),
+            _ => false,
+        };
+        match has_more {
+            true => self.sources.wake(id),
+            false => self.unsubscribe(id),
+        }
+    }
+
+    pub(super) fn unsubscribe(&mut self, id: &str) {
+        self.protocol.remove(id);
+        self.sources.remove(id);
+        self.push(ServerFrame::Unsubscribed { id }.text());
     }
 
     fn start_work(&mut self, work: StartWork) {
@@ -59,7 +92,7 @@ impl SocketTask {
                     ack_wait_ms: worker.ack_wait_ms(),
                 };
                 self.push(started.text());
-                self.sources.insert((id, Source::Worker(Box::new(worker))));
+                self.sources.insert(id, Source::Worker(Box::new(worker)));
             }
             Err(err) => self.refuse(id, &err),
         }
@@ -92,7 +125,7 @@ impl SocketTask {
         }
         let session = self.watch.session();
         let subscription = ClientSubscription::opening(&self.api.node, session, patterns.0, from, filter);
-        self.sources.insert((id, Source::Subscription(subscription)));
+        self.sources.insert(id, Source::Subscription(subscription));
     }
 
     fn publish(&mut self, context: &mut Context<'_>, mut line: MessageLine<'_>) {

@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use bellwether_broker::Broker;
+use bellwether_message::socket::CURSOR_SEPARATOR;
 use bellwether_message::{Instance, MessageId, Source, Timestamp};
 use bellwether_protocol::replay;
 
 use crate::subscribing::resume_token::{ResumeToken, ResumeTokenError};
+
+/// Maximum number of message ids behind a resume token. A frame has messages of fewer feeds.
+const MAX_IDS_AFTER_TOKEN: usize = 64;
 
 /// The point from which a subscription receives messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,7 +57,19 @@ impl ReplayFrom {
     /// [`ResumeTokenError`]
     #[doc(hidden)]
     pub fn after_token(text: &str) -> Result<Self, ResumeTokenError> {
-        let token = ResumeToken::read(text)?;
+        let mut parts = text.split(CURSOR_SEPARATOR);
+        let mut token = ResumeToken::read(parts.next().unwrap_or_default())?;
+        // A binary frame has one token for many messages. Inside it, a client adds the last message that it has read of each feed.
+        for (count, id) in parts.enumerate() {
+            let id = id.parse::<MessageId>().ok().filter(|_| count < MAX_IDS_AFTER_TOKEN);
+            let MessageId {
+                instance,
+                node,
+                epoch,
+                seq,
+            } = id.ok_or(ResumeTokenError::Foreign)?;
+            token.advance(instance, &Arc::new(Source { node, epoch }), seq);
+        }
         Ok(match token.time() {
             Some(written) => {
                 let wanted_since = token.wanted_since.or((!token.has_unplaced()).then_some(written));
@@ -61,6 +77,16 @@ impl ReplayFrom {
             }
             None => Self::Resume(token.feeds().collect()),
         })
+    }
+
+    /// The same point without the positions in other instances.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_instance(mut self, instance: Instance) -> Self {
+        if let Self::Resume(positions) | Self::Token(positions, _) = &mut self {
+            positions.retain(|position| position.instance == instance);
+        }
+        self
     }
 
     /// Takes the times out of a token, and leaves its positions.

@@ -19,6 +19,13 @@ pub(super) struct MessageKey {
     pub(super) key: String,
 }
 
+impl MessageKey {
+    /// The text before the last `/` of its key; empty without one.
+    fn prefix(&self) -> &str {
+        self.key.rsplit_once('/').unwrap_or_default().0
+    }
+}
+
 /// A node in the epoch in which it tries to publish a message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Publisher {
@@ -35,6 +42,8 @@ pub(super) struct Attempts {
     others: HashMap<MessageKey, Vec<Publisher>>,
     /// When each message was first asked about, oldest first.
     ages: VecDeque<(MessageKey, Instant)>,
+    /// For each text before the last `/` of such keys: the number of their entries in `ages`, and the time of the newest.
+    prefixes: HashMap<String, (usize, Instant)>,
 }
 
 impl Attempts {
@@ -47,6 +56,12 @@ impl Attempts {
     pub(super) fn has_none_of_others(&self) -> bool {
         let newest = self.ages.back();
         newest.is_none_or(|(_, at)| at.elapsed() > KEY_WINDOW)
+    }
+
+    /// Whether another node has asked about a key `PREFIX/…` in the last two minutes.
+    pub(super) fn has_others_after(&self, prefix: &str) -> bool {
+        let asked = self.prefixes.get(prefix);
+        asked.is_some_and(|(_, at)| at.elapsed() <= KEY_WINDOW)
     }
 
     /// Begins an attempt of this node.
@@ -76,10 +91,19 @@ impl Attempts {
             && (now - *at > KEY_WINDOW || self.ages.len() >= MAX_ASKED)
         {
             self.others.remove(oldest);
+            if let Some((count, _)) = self.prefixes.get_mut(oldest.prefix()) {
+                *count -= 1;
+                if *count == 0 {
+                    self.prefixes.remove(oldest.prefix());
+                }
+            }
             self.ages.pop_front();
         }
         if !self.others.contains_key(&message) {
             self.ages.push_back((message.clone(), now));
+            let (count, newest) = self.prefixes.entry(message.prefix().to_owned()).or_insert((0, now));
+            *count += 1;
+            *newest = now;
         }
         let known = self.others.entry(message).or_default();
         let earlier = known.clone();
