@@ -28,6 +28,9 @@ const RESERVE_PARTS: usize = PARTS / 2;
 const LEAST_LARGE_PARTS: usize = PARTS / 8;
 /// The largest overdraft with which a reader passes a crowd. It leaves room for messages up to twice [`SMALL_BYTES`].
 const MOST_PASSING_PARTS: usize = PARTS - 3;
+/// A replay learns the size of a message only by reading it. So replays leave this much of the reserve, and at most a quarter of a
+/// small pool, for what the last of them has read.
+const REPLAY_HEADROOM_BYTES: usize = 1024 * 1024;
 /// A client is slow if it needs longer than this for a message. Until the node has waited as long for it, it has shown nothing.
 const PROMPT_WITHIN: Duration = Duration::from_secs(1);
 /// Beyond this much waiting, all that a client has shown counts half. So its pace follows a change of its line.
@@ -98,6 +101,7 @@ pub struct Need {
     is_user: bool,
     /// Set only in the reserve. Elsewhere, all kinds wait in one order.
     kind: Option<ReaderKind>,
+    is_replay: bool,
 }
 
 impl Need {
@@ -107,6 +111,7 @@ impl Need {
         is_large: false,
         is_user: false,
         kind: None,
+        is_replay: false,
     };
     /// A message of any size, for a backend that may be slow.
     pub const LARGE: Self = Self {
@@ -132,15 +137,19 @@ impl Need {
             overdraft,
             is_large,
             is_user,
-            kind: None,
+            ..Self::STRICT
         }
     }
 
     /// This need, for a reader of this kind.
     #[must_use]
     pub fn by(self, kind: ReaderKind) -> Self {
-        let kind = self.serves_newest_first().then_some(kind);
-        Self { kind, ..self }
+        Self {
+            // Further down, nothing comes near the end of the reserve, and replays wait in one order with all others.
+            is_replay: kind == ReaderKind::Replay && self.overdraft > RESERVE_PARTS,
+            kind: self.serves_newest_first().then_some(kind),
+            ..self
+        }
     }
 
     /// This need while a crowd waits: one part beyond the crowd's overdraft, if the crowd is of another kind. Nothing else tells a new
@@ -160,7 +169,8 @@ impl Need {
         }
         let is_crowded_out = self.is_large && used_by_large < parts_of(size, LEAST_LARGE_PARTS);
         let least = if is_crowded_out { RESERVE_PARTS } else { 0 };
-        used < self.ceiling(size, self.overdraft.max(least))
+        let headroom = if self.is_replay { REPLAY_HEADROOM_BYTES.min(size / 4) } else { 0 };
+        used < self.ceiling(size, self.overdraft.max(least)).min(2 * size - headroom)
     }
 
     /// Among the waiters that fit, the highest rank is served first.
