@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::views::member_list::Follower;
-use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Instance, MessageId, Pattern, Topic};
+use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Hosts, Instance, MessageId, Pattern, RequestTerms, Topic};
 use futures_util::{StreamExt, TryStreamExt, future};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,9 +15,11 @@ use crate::gate::{Gate, UnderWay};
 use crate::inbox::Inbox;
 use crate::message::{AS_BYTES, AS_TEXT, FAILED_EVENT, Parse, REPORT_FAILURE, as_json};
 use crate::subscription::Parsed;
-use crate::{Adapter, Cursor, Error, Failures, MemberList, Message, Sender, Subscription, Wanted, WatchedMember};
+use crate::{Adapter, Answers, Cursor, Error, Failures, MemberList, Message, RollCall, Sender, Subscription, Wanted};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Unread replies that a request to many hosts has room for, for each member. A host may run several responders.
+const REPLIES_PER_MEMBER: usize = 16;
 const CLOSED: &str = "the bus is closed";
 
 /// Publishes and subscribes on all nodes of a mesh, in the instance `events` unless another is [chosen](Self::on).
@@ -173,7 +175,7 @@ impl Bus {
     }
 
     /// Publishes a value as a request, and parses the first [reply](Message::reply) as JSON. It fails at once if no program
-    /// subscribes to the topic, and otherwise at the [time limit](Self::with_timeout).
+    /// subscribes to the topic, and otherwise at the [time limit](Self::with_timeout). A request that reaches a node only later is withheld.
     ///
     /// ```no_run
     /// # use bellwether_bus::*;
@@ -228,6 +230,44 @@ impl Bus {
         self.ask(draft, AS_BYTES).await
     }
 
+    /// Sends a [request](Self::request) to the selected hosts, and waits for one reply from each, up to the
+    /// [time limit](Self::with_timeout). Other hosts do not get it. Ephemeral members are waited for only if they are selected by name
+    /// or tag. It fails if no member is selected, or no program subscribes to the topic.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let answers = bus.request_all::<u32>(&Hosts::all().with_tag("role", "web"), "shop:visitors", &()).await?;
+    /// for reply in &answers.replies {
+    ///     println!("{}: {}", reply.reporting_node, reply.payload);
+    /// }
+    /// for (host, why) in &answers.unanswered {
+    ///     eprintln!("{host}: {why}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn request_all<T: DeserializeOwned>(
+        &self,
+        hosts: &Hosts,
+        topic: &str,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<Answers<T>, Error> {
+        self.ask_all(hosts, draft(topic)?.json_of(value)?, as_json()).await
+    }
+
+    /// Sends a draft to [many hosts](Self::request_all), and returns the bytes of their replies.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*; use bellwether_message::{Draft, Instance, Topic};
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let deploy = Draft::new(Topic::new("shop:deploy")?, "deploy_wanted").text("2.4");
+    /// let answers = bus.request_all_draft(&Hosts::all().named("web-1"), deploy).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn request_all_draft(&self, hosts: &Hosts, draft: Draft) -> Result<Answers<Vec<u8>>, Error> {
+        self.ask_all(hosts, draft, AS_BYTES).await
+    }
+
     /// Returns all members with their tags, and again after each change. A slow reader skips lists, and ends with the true one.
     /// While the node is cut off or away, the list stays as it was, and has `cut_off`.
     ///
@@ -253,16 +293,12 @@ impl Bus {
     /// # Ok(()) }
     /// ```
     pub async fn watch_members_with(&self, tags: &[(&str, &str)]) -> Result<Subscription<MemberList>, Error> {
-        let wanted = Vec::from_iter(
-            tags.iter()
-                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
-        );
+        let wanted = (tags.iter()).fold(Hosts::all(), |hosts, (name, value)| hosts.with_tag(name, value));
         let lists = self.adapter()?.watch_members().await?;
         let mut follower = Follower::default();
         let news = lists.try_filter_map(move |mut list| {
-            let has_all =
-                |member: &WatchedMember| wanted.iter().all(|(name, value)| member.tags.get(name) == Some(value));
-            list.members.retain(has_all);
+            list.members
+                .retain(|member| wanted.has(member.node.as_str(), &member.tags));
             future::ok(follower.on_list(list))
         });
         Ok(Subscription::new(news.boxed(), self))
@@ -413,8 +449,13 @@ impl Bus {
             .headers
             .replace(REPORT_FAILURE, "deliberate")
             .map_err(Error::failed)?;
+        let terms = RequestTerms {
+            time_limit: Some(self.timeout),
+            ..RequestTerms::default()
+        };
+        terms.write(&mut request.headers).map_err(Error::failed)?;
         let asking = async {
-            let mut waiting = self.shared.inbox.expect(self.adapter()?, || self.closed()).await?;
+            let mut waiting = self.shared.inbox.expect(self.adapter()?, 1, || self.closed()).await?;
             self.send(self.instance, request.reply_to(waiting.address())).await?;
             waiting.reply().await
         };
@@ -426,6 +467,46 @@ impl Bus {
             return Err(Error::ResponderFailed { node, reason });
         }
         Message::parse(reply, self, parse)
+    }
+
+    async fn ask_all<T>(&self, hosts: &Hosts, mut request: Draft, parse: Parse<T>) -> Result<Answers<T>, Error> {
+        let listing = async { self.adapter()?.watch_members().await?.try_next().await };
+        let list = timeout(self.timeout, listing).await.unwrap_or(Ok(None))?;
+        let list = list.ok_or_else(|| Error::failed("the node does not list its members"))?;
+        let mut call = RollCall::new(hosts, &list).ok_or_else(|| Error::failed("no member is selected"))?;
+        let mut replies = Vec::new();
+        if let Some(terms) = call.terms(self.timeout) {
+            request.headers.replace(REPORT_FAILURE, "true").map_err(Error::failed)?;
+            terms.write(&mut request.headers).map_err(Error::failed)?;
+            let asking = async {
+                let most = list.members.len() * REPLIES_PER_MEMBER;
+                let mut waiting = self
+                    .shared
+                    .inbox
+                    .expect(self.adapter()?, most, || self.closed())
+                    .await?;
+                self.send(self.instance, request.reply_to(waiting.address())).await?;
+                while call.is_waiting() {
+                    let reply = waiting.reply().await?;
+                    let node = reply.id.node.clone();
+                    let parsed = match reply.draft.event == FAILED_EVENT {
+                        true => Err(String::from_utf8_lossy(&reply.draft.payload).into_owned()),
+                        false => Message::parse(reply, self, parse).map_err(|err| err.to_string()),
+                    };
+                    if call.on_reply(&node, parsed.as_ref().err().cloned()) {
+                        replies.extend(parsed);
+                    }
+                }
+                Ok::<(), Error>(())
+            };
+            timeout(self.timeout, asking).await.unwrap_or(Ok(()))?;
+        }
+        Ok(Answers {
+            replies,
+            unanswered: call.unanswered,
+            unselected: call.unselected,
+            may_lack_hosts: call.may_lack_hosts,
+        })
     }
 
     fn adapter(&self) -> Result<&dyn Adapter, Error> {

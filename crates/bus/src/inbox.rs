@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bellwether_lock::Mutex;
 use bellwether_message::{Instance, Pattern};
 use futures_util::{Stream, StreamExt, stream};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::{Adapter, Error, Received, Wanted};
 
@@ -22,14 +22,14 @@ struct Open {
     /// The levels with which the topics of all replies begin.
     name: String,
     /// By the topic of their reply. Each call of the program has one entry while it runs.
-    requests: HashMap<String, oneshot::Sender<Received>>,
+    requests: HashMap<String, mpsc::Sender<Received>>,
 }
 
 /// A request that waits for its reply. Once it is dropped, replies are discarded.
 pub(crate) struct Waiting<'a> {
     inbox: &'a Inbox,
     topic: String,
-    reply: oneshot::Receiver<Received>,
+    reply: mpsc::Receiver<Received>,
 }
 
 impl Default for Inbox {
@@ -40,10 +40,11 @@ impl Default for Inbox {
 }
 
 impl Inbox {
-    /// Makes a place for one reply. A new subscription lasts until `closed` is ready.
+    /// Makes a place for up to `most` unread replies to one request. A new subscription lasts until `closed` is ready.
     pub(crate) async fn expect<Closed: Future<Output = ()> + Send + 'static>(
         &self,
         adapter: &dyn Adapter,
+        most: usize,
         closed: impl FnOnce() -> Closed,
     ) -> Result<Waiting<'_>, Error> {
         if self.open.lock().is_none() {
@@ -52,7 +53,7 @@ impl Inbox {
         let mut open = self.open.lock();
         let open = open.as_mut().ok_or_else(|| Error::failed(ENDED))?;
         let topic = format!("{}:{:x}", open.name, rand::random::<u64>());
-        let ((sender, reply), inbox) = (oneshot::channel(), self);
+        let ((sender, reply), inbox) = (mpsc::channel(most), self);
         open.requests.insert(topic.clone(), sender);
         Ok(Waiting { inbox, topic, reply })
     }
@@ -98,9 +99,9 @@ impl Drop for Serving {
 async fn hand_out(mut replies: impl Stream<Item = Result<Received, Error>> + Unpin, serving: Serving) {
     while let Some(item) = replies.next().await {
         if let (Ok(reply), Some(open)) = (item, &mut *serving.0.lock())
-            && let Some(request) = open.requests.remove(reply.draft.topic.as_str())
+            && let Some(request) = open.requests.get(reply.draft.topic.as_str())
         {
-            let _ = request.send(reply);
+            let _ = request.try_send(reply);
         }
     }
 }
@@ -110,8 +111,9 @@ impl Waiting<'_> {
         format!("{}/{}", Instance::Events, self.topic)
     }
 
+    /// The next reply. Cancel safe.
     pub(crate) async fn reply(&mut self) -> Result<Received, Error> {
-        (&mut self.reply).await.map_err(|_| Error::Uncertain(ENDED.into()))
+        self.reply.recv().await.ok_or_else(|| Error::Uncertain(ENDED.into()))
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod absences;
 mod adapter;
+mod answers;
 mod bus;
 mod cursor;
 mod error;
@@ -10,6 +11,7 @@ mod failures;
 mod gate;
 mod inbox;
 mod message;
+mod roll_call;
 mod sender;
 mod subscription;
 
@@ -17,6 +19,7 @@ mod subscription;
 pub use self::absences::Absences;
 #[doc(hidden)]
 pub use self::adapter::{Adapter, Feed, Flow, Received, Wanted};
+pub use self::answers::Answers;
 pub use self::bus::Bus;
 pub use self::cursor::{Cursor, CursorError};
 pub use self::error::Error;
@@ -24,9 +27,14 @@ pub use self::error::Error;
 pub use self::failures::Failures;
 pub use self::message::Message;
 #[doc(hidden)]
-pub use self::message::{FAILED_EVENT, REPORT_FAILURE};
+pub use self::message::{FAILED_EVENT, REPORT_FAILURE, UNPUBLISHED_REPLY};
+#[doc(hidden)]
+pub use self::roll_call::RollCall;
+pub use self::roll_call::Unanswered;
 pub use self::sender::Sender;
 pub use self::subscription::Subscription;
+#[doc(inline)]
+pub use bellwether_message::Hosts;
 #[doc(inline)]
 pub use bellwether_message::views::member_list::{ChangeKind, MemberChange, MemberList, WatchedMember};
 #[doc(inline)]

@@ -16,6 +16,8 @@ const INBOXES: [&str; 2] = ["_inbox:", "$nats:_INBOX:"];
 pub const REPORT_FAILURE: &str = "Report-Failure";
 /// Event tag of the reply that tells of a failure. Its payload is the reason.
 pub const FAILED_EVENT: &str = "reply_failed";
+/// The beginning of the reason if the node refuses a reply, such as one that is too large.
+pub const UNPUBLISHED_REPLY: &str = "the reply was not published";
 pub(crate) const REPLY_EVENT: &str = "reply";
 
 /// Takes or reads a payload. After an error, the payload is still there.
@@ -64,7 +66,8 @@ impl<T> Message<T> {
     }
 
     /// Answers a request with a value as JSON. It does nothing if the message is no request. It fails if the reply address is no
-    /// inbox, so that a request cannot make this program publish elsewhere.
+    /// inbox, so that a request cannot make this program publish elsewhere. If the node refuses the reply, as when it is too large, the
+    /// asker [is told why](Self::reply_failed).
     ///
     /// ```no_run
     /// # use bellwether_bus::*;
@@ -124,13 +127,24 @@ impl<T> Message<T> {
     }
 
     async fn reply_with(&self, event: &'static str, content_type: ContentType, payload: Vec<u8>) -> Result<(), Error> {
-        match self
+        let Some((reply, (_, bus))) = self
             .reply_draft(event, content_type, payload)?
             .zip(self.reply_to.as_ref())
+        else {
+            return Ok(());
+        };
+        let sent = bus.send(Instance::Events, reply).await;
+        if let Err(refusal @ Error::Failed(_)) = &sent
+            && self.headers.view().get(REPORT_FAILURE).is_some()
+            && self.headers.view().user().is_none()
         {
-            Some((reply, (_, bus))) => bus.send(Instance::Events, reply).await.map(drop),
-            None => Ok(()),
+            let reason = format!("{UNPUBLISHED_REPLY}: {refusal}").into();
+            if let Some(notice) = self.reply_draft(FAILED_EVENT, ContentType::Text, reason)? {
+                // The program learns of the first failure.
+                let _ = bus.send(Instance::Events, notice).await;
+            }
         }
+        sent.map(drop)
     }
 
     /// The reply, which belongs into `events`. `None` if the message is no request.

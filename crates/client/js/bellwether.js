@@ -28,7 +28,7 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
  * @typedef {{text: string, number: number, name: string, spacingMs: number, renewAt: number}} Token
  * @typedef {{id: string, line: Line, isResumed: boolean, unpaid: number, report?: Frame, awaited: Set<string>,
  *   room?: {people: Map<string, object[]>, missing: string[]}}} Leg A subscription on one line. It has caught up after the `awaited` ops.
- * @typedef {{json: string, isRequest: boolean, madeAt: number, owner?: string, line?: Line, firstSentAt?: number, isRepeated?: boolean,
+ * @typedef {{json: string, isRequest: boolean, timeoutMs: number, madeAt: number, owner?: string, line?: Line, firstSentAt?: number, isRepeated?: boolean,
  *   isPublished?: boolean, settle: (outcome: any) => void}} Call A publish or a request. It waits for its answer on `line`.
  */
 
@@ -342,11 +342,13 @@ export class Bellwether extends Emitter {
       const ref = String(++this.#count);
       const json = JSON.stringify({ op: 'publish', ref, instance, topic, ...fields, idempotency_key: `${this.#series}:${ref}` });
       const expire = () => call.settle(giveUp(call, `${timeoutMs} ms have passed, and the client is ${this.state}`));
-      const timer = setTimeout(expire, Math.min(timeoutMs, LONGEST_TIMER_MS));
+      const waitMs = Math.min(Math.max(timeoutMs, 0) || 0, LONGEST_TIMER_MS);
+      const timer = setTimeout(expire, waitMs);
       /** @type {Call} */
       const call = {
         json,
         isRequest,
+        timeoutMs: waitMs,
         madeAt: Date.now(),
         owner: this.#owner,
         settle: (outcome) => {
@@ -368,6 +370,8 @@ export class Bellwether extends Emitter {
       this.#inbox ??= this.#openInbox(/^user:(.*)/s.exec(line.token.name)?.[1]);
       if (!this.#inbox.hasBegun) return;
       json += `,"reply_to":${JSON.stringify(this.#inbox.pattern.replace(/\*$/, ref))}`;
+      // No responder gets it once this page has given up.
+      json += `,"headers":{"bellwether-timeout-ms":"${Math.ceil(call.timeoutMs)}"}`;
     }
     if (call.firstSentAt !== undefined) json += `,"first_attempt":"${Math.max(Date.now() - call.firstSentAt, 1)}ms"`;
     // Otherwise the node would ask all other nodes for the key, and wait for one that hangs.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_message::{Draft, Instance, Pattern, Topic, TopicError};
+use bellwether_message::{Draft, Instance, Pattern, RequestTerms, Topic, TopicError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::Client;
@@ -49,9 +49,16 @@ impl Client {
         within: Duration,
     ) -> Result<Message, RequestError> {
         let deadline = Instant::now() + within;
+        let mut question = question.clone();
+        let terms = RequestTerms {
+            time_limit: Some(within),
+            ..RequestTerms::default()
+        };
+        // Headers that leave no room for it are sent as they are.
+        let _ = terms.write(&mut question.headers);
         let asking = async {
             let mut inbox = self.inbox().await.map_err(|source| RequestError::Inbox { source })?;
-            let asked = inbox.ask(instance, question).await?;
+            let asked = inbox.ask(instance, &question).await?;
             inbox.answer(&asked, within).await
         };
         match timeout_at(deadline, asking).await {

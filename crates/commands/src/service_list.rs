@@ -1,10 +1,11 @@
 //! The services of the mesh and the tags of its hosts, as several commands show them.
 
 use bellwether_client::{Client, MemberWatch, Service};
+use bellwether_message::Hosts;
 use bellwether_message::views::Tags;
 use clap::Args;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, print_warnings};
 
 /// Hosts that are named in the row of a service. Further hosts are counted.
 const MAX_NAMED: usize = 5;
@@ -31,18 +32,33 @@ impl TagOptions {
             .await?)
     }
 
-    /// Whether a host with these tags is selected.
-    pub(crate) fn select(&self, tags: &Tags) -> bool {
-        let wanted = self.tags.iter().flat_map(|tags| tags.split(','));
-        let mut wanted = wanted.filter_map(|tag| tag.split_once('='));
-        wanted.all(|(name, value)| tags.get(name.trim()).is_some_and(|own| own == value.trim()))
+    /// The hosts with these tags; if there are `names`, only those.
+    pub(crate) fn among(&self, names: &[String]) -> Hosts {
+        let named = names.iter().fold(Hosts::all(), |hosts, name| hosts.named(name));
+        let tags = self.tags.iter().flat_map(|tags| tags.split(','));
+        let tags = tags.filter_map(|tag| tag.split_once('='));
+        tags.fold(named, |hosts, (name, value)| hosts.with_tag(name, value))
     }
 }
 
 fn tag(text: &str) -> Result<String, String> {
-    match text.split_once('=') {
-        Some((name, _)) if !name.trim().is_empty() => Ok(text.to_owned()),
-        _ => Err("write NAME=VALUE, such as role=web".to_owned()),
+    let is_tag = |tag: &str| tag.split_once('=').is_some_and(|(name, _)| !name.trim().is_empty());
+    match text.split(',').all(is_tag) {
+        true => Ok(text.to_owned()),
+        false => Err("write NAME=VALUE, such as role=web".to_owned()),
+    }
+}
+
+/// Warns of each name, and of the tags, that select none of these members: a typing error would look like an empty list.
+pub(crate) fn warn_of_unmatched(hosts: &Hosts, selected: &[&str]) {
+    let with = hosts
+        .tags_text()
+        .map(|tags| format!(" with {tags}"))
+        .unwrap_or_default();
+    let unmatched = hosts.names().iter().filter(|name| !selected.contains(&name.as_str()));
+    print_warnings(unmatched.map(|name| format!("no member{with} is named `{name}`")));
+    if hosts.names().is_empty() && selected.is_empty() {
+        print_warnings(hosts.tags_text().map(|tags| format!("no member has {tags}")));
     }
 }
 

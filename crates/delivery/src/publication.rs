@@ -85,7 +85,7 @@ impl Publication {
     }
 
     /// Counts the message against the client's limits, and checks it against its event type. Then it waits while the disk or
-    /// the stream of its topic is behind, and for subscribers if its publisher asks for that. Keep the result until the message is published.
+    /// the stream of its topic is behind, for the responder of a request, and for subscribers if its publisher asks for that. Keep the result until the message is published.
     ///
     /// # Errors
     /// [`Refusal`]
@@ -100,6 +100,11 @@ impl Publication {
             .event_types()
             .check_ahead(self.instance, &self.draft, &self.draft.payload);
         let checked = checking.ended().await;
+        if self.draft.reply_to.is_some() && self.assurance.due.is_none() {
+            node.internals()
+                .wait_for_responder(self.instance, &self.draft.topic)
+                .await;
+        }
         let Some(within) = self.assurance.wait else {
             // A delayed message meets its spools when it is due.
             if self.assurance.due.is_none() {
@@ -202,7 +207,7 @@ impl Publication {
             return receipt_of(node.publish_later(instance, draft, later).await);
         }
         // Check for responders first: after "no responders" the request must not be delivered.
-        if draft.reply_to.is_some() && !node.is_wanted(instance, draft.topic.as_str()) && self.is_new(node)? {
+        if draft.reply_to.is_some() && !node.internals().has_responder(instance, &draft.topic) && self.is_new(node)? {
             let words = "the message asks for a reply (`reply_to`), but no subscription in the mesh matches its topic; \
                          nothing was published";
             return Err(Refusal::new(Reason::NoResponders, words));

@@ -3,7 +3,7 @@
 use bellwether::messages::{HeaderError, IDEMPOTENCY_KEY};
 use bellwether::{Draft, Headers, Instance};
 use bellwether_access::Caller;
-use bellwether_message::{USER, USER_DATA_PREFIX};
+use bellwether_message::{TIME_LIMIT, USER, USER_DATA_PREFIX};
 
 use crate::refusal::{Reason, Refusal};
 
@@ -74,7 +74,9 @@ fn headers_of_user(name: &str, given: &Headers) -> Result<Headers, HeaderError> 
         let plain = header
             .to_ascii_lowercase()
             .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        match OF_NODES.iter().any(|own| plain.starts_with(own)) {
+        // By its time limit, a user can only hold back its own request.
+        let is_of_nodes = OF_NODES.iter().any(|own| plain.starts_with(own)) && !header.eq_ignore_ascii_case(TIME_LIMIT);
+        match is_of_nodes {
             true => headers.push(&format!("{USER_DATA_PREFIX}{header}"), value)?,
             false => headers.push(header, value)?,
         }

@@ -87,7 +87,10 @@ async fn has_joined(node: &Node) -> bool {
 /// Publishes a message without waiting for its disk.
 async fn publish_now(node: &Node, instance: Instance, draft: &Draft) -> Result<MessageId, Error> {
     let has_joined = has_joined(node).await;
-    if draft.reply_to.is_some() && !node.is_wanted(instance, draft.topic.as_str()) {
+    if draft.reply_to.is_some() {
+        node.internals().wait_for_responder(instance, &draft.topic).await;
+    }
+    if draft.reply_to.is_some() && !node.internals().has_responder(instance, &draft.topic) {
         return Err(match has_joined {
             true => Error::NoResponders,
             false => Error::failed(NOT_JOINED),

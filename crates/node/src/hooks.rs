@@ -38,6 +38,11 @@ pub(crate) fn withheld_from_replays(node: &Node) -> Arc<dyn Withheld> {
     node.streams_state().purged()
 }
 
+/// Withholds the requests that are not meant for this host, whose tags are a setting of monitoring.
+pub(crate) fn request_guard(node: &Node) -> Arc<dyn Withheld> {
+    node.monitoring().request_guard.clone()
+}
+
 /// A stream whose copy has to be filled before the node is ready.
 pub(crate) fn awaited_copy(node: &Node) -> Option<StreamName> {
     node.streams_state().filling()

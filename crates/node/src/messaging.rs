@@ -12,6 +12,7 @@ pub mod presence;
 pub mod publishing;
 pub(crate) mod reach;
 pub(crate) mod readiness;
+pub(crate) mod requests;
 mod revoked_tokens;
 pub(crate) mod selection;
 pub(crate) mod span_counts;
@@ -45,6 +46,7 @@ use self::known_members::MembersFile;
 use self::later::LaterMessages;
 use self::presence::Presence;
 use self::publishing::Elsewhere;
+use self::requests::Doubt;
 use self::spans::Spans;
 use self::spools::SpoolDisk;
 use self::storage::Feeds;
@@ -56,6 +58,7 @@ use crate::node::Node;
 #[derive(Debug)]
 pub(crate) struct Messaging {
     pub(crate) cluster: String,
+    pub(crate) doubt: Doubt,
     pub(crate) version: &'static str,
     /// The address and the clock of a node without a mesh.
     pub(crate) listen: SocketAddr,

@@ -30,6 +30,8 @@ mod webhook;
 pub use self::endpoints::{ChangeError, Endpoints};
 pub use self::network::{Connection, HostNetwork, Network, Pending, Stream};
 #[doc(hidden)]
+pub use self::rules::masking::masked;
+#[doc(hidden)]
 pub use self::rules::quote::{Evidence, Logged};
 pub use self::rules::told::Notification;
 pub use self::settings::Settings;

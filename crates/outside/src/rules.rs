@@ -22,7 +22,7 @@ pub(crate) mod flapping;
 pub mod health;
 pub(crate) mod heartbeat;
 pub mod incident;
-mod masking;
+pub(crate) mod masking;
 pub mod notice;
 pub mod pace;
 pub(crate) mod quote;

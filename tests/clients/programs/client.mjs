@@ -96,6 +96,8 @@ const stories = {
     const replies = await Promise.all([1, 2].map((pieces) => ann.request('events/prices:ask', pieces)));
     assert.deepEqual(replies.map(({ payload }) => payload), [3, 6]);
     assert.deepEqual(asked.got.message[0].reply_to.split(':').slice(0, 2), ['events/_inbox', name]);
+    const limit = Object.entries(asked.got.message[0].headers).find(([header]) => header.endsWith('bellwether-timeout-ms'));
+    assert.deepEqual(limit, [`${info.version.startsWith('0.9.') ? 'user-' : ''}bellwether-timeout-ms`, '10000']);
     assert.equal((await backend.request('events/prices:ask', 4)).payload, 12);
     await fails(ann.request('events/prices:nobody', 1), 'no_responders');
     await fails(connect('bob', ['prices:*', '_inbox:ann.b@c:*']).request('events/prices:ask', 1), 'denied');

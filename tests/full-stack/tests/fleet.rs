@@ -17,6 +17,7 @@ mod presence;
 mod records;
 mod replaced_seed;
 mod replacing;
+mod requests;
 mod resting;
 mod roll;
 mod stopping;

@@ -285,7 +285,7 @@ impl Stream {
         while let Poll::Ready(taken) = self.tap.poll_take(&mut Context::from_waker(Waker::noop()), &mut items) {
             taken?;
         }
-        self.sender.put(items, &from.sealer(EVENTS), &mut out);
+        self.sender.put(items, from, EVENTS, &mut out);
         traffic.count(&out)?;
         let context = ReadContext {
             broker: &to.broker,

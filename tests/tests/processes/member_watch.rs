@@ -1,6 +1,7 @@
 //! `members --watch`, its command, and `request --all`.
 
 use bellwether_tests::deadline::{eventually, patiently, soon};
+use bellwether_tests::environment::last_release;
 use bellwether_tests::program::{shell, spawn};
 use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::{Value, json};
@@ -163,6 +164,12 @@ async fn a_request_to_all_names_each_host_that_has_not_answered() {
     check("v fine --tag role=laptop --timeout 300ms", 1, &[], &["guest: no reply"]).await;
     check("v fine --tag role=db", 1, &[], &["no member is selected"]).await;
     check("unused --host b", 1, &[], &["no responders", "b: no reply"]).await;
+    for (selection, warning) in [
+        ("--host b,typo", "no member is named `typo`"),
+        ("--tag role=db", "no member has role=db"),
+    ] {
+        a.run(&format!("members {selection}")).await.expect(0, &[warning]);
+    }
     for selection in ["--tag role=web", "--host b"] {
         a.run(&format!("request events v {selection}"))
             .await
@@ -175,4 +182,42 @@ async fn a_request_to_all_names_each_host_that_has_not_answered() {
     })
     .await;
     check("v fine --tag role=web", 1, &of_b, &["c: down"]).await;
+}
+
+#[tokio::test]
+async fn a_request_runs_only_on_selected_hosts_unless_their_nodes_are_of_the_last_release() {
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    let b = start(&lab, "b", "[tags]\nrole = 'web'", &a).await;
+    wait_until_linked(&[&a, &b]).await;
+    eventually("the tags are known", async || {
+        a.ask("members --tag role=web").await[0].is_object()
+    })
+    .await;
+    let mut replies = [&a, &b].map(|node| Running::start(&lab, node, "reply events v --echo"));
+    for reply in &mut replies {
+        reply.until("subscribed, live on 2").await;
+    }
+    let mut watcher = a.client().await.subscribe(&["events/v"]).await;
+    let ask = async |arguments: &str| {
+        a.run(&format!("request events v {arguments} --all --timeout 10m"))
+            .await
+    };
+    for arguments in ["one --host b", "two --tag role=web", "three --host a"] {
+        ask(arguments).await.expect(0, &[]);
+    }
+    assert_eq!(watcher.message().await.text(), "three");
+    let replay = a.run("sub events v --from earliest --count 3").await;
+    assert!(
+        ["one", "two"].iter().all(|text| replay.stdout.contains(text)),
+        "{replay:?}"
+    );
+
+    let Some(earlier) = last_release() else { return };
+    let old = lab.node("old").program(&earlier).seed(a.mesh()).start().await;
+    wait_until_linked(&[&a, &b, &old]).await;
+    let mut slow = Running::start(&lab, &old, "reply events v --command 'sleep 1'");
+    slow.until("subscribed, live on 3").await;
+    let named = ["old: has answered, although it is not selected"];
+    ask("four --host b").await.expect(1, &named);
 }

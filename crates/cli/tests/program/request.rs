@@ -115,6 +115,23 @@ fn a_request_without_a_reply_fails() {
 }
 
 #[test]
+fn the_asker_is_told_why_a_command_has_no_answer() {
+    let node = RunningNode::start();
+    for (topic, script, reason) in [
+        (
+            "fail",
+            "echo first >&2; echo 'cannot reach db://app:hunter2@db' >&2; exit 3",
+            "the command failed: exit status: 3: cannot reach db://***@db\n",
+        ),
+        ("large", "head -c 2000000 /dev/zero", "has 2000000 bytes"),
+    ] {
+        let _reply = RunningReply::start(&node, &["events", topic, "--command", script]);
+        let asked = ask(&node, &["events", topic, "--all"]);
+        assert!(asked.code == Some(1) && asked.stderr.contains(reason), "{asked:?}");
+    }
+}
+
+#[test]
 fn what_a_command_has_started_ends_at_its_time_limit_and_with_reply() {
     let node = RunningNode::start();
     let script = "sleep 1000 & echo started >&2; wait";

@@ -25,7 +25,7 @@ use crate::api::Api;
 use crate::durable::streams::{HomeQuery, changes_of, parse_limits, returns_default_copies};
 use crate::durable::streams::{add_remainders, check_known, check_name};
 use crate::http::admission::{MaxKept, Unloaded};
-use crate::http::body::{parse_optional, read_within};
+use crate::http::body::{parse_optional, read_payload, read_within};
 use crate::http::client::Client;
 use crate::http::request::{Call, InPath, path_parameter, query_flag};
 use crate::http::response::{json, json_of_set, push_list};
@@ -518,7 +518,7 @@ pub(crate) async fn set(
 ) -> Result<Response, Refusal> {
     let mut change = Change::parse(&api, &client, query, path, &headers).await?;
     let content_type = content_type(&headers)?;
-    let value = read_within(body, api.node.max_payload_bytes(Bucket::INSTANCE)).await?;
+    let value = read_payload(body, api.node.max_payload_bytes(Bucket::INSTANCE)).await?;
     let content_type = content_type.unwrap_or_else(|| ContentType::detect(&value));
     change.draft = change.draft.payload(content_type, value);
     let Some(appended) = change.apply(&api, &client).await? else {

@@ -6,6 +6,7 @@ mod unpacking;
 mod unread;
 
 use std::error::Error;
+use std::fmt::Arguments;
 use std::ops::Range;
 use std::pin::Pin;
 use std::time::Duration;
@@ -29,13 +30,25 @@ const DISCARD_BYTES: u64 = bellwether::messages::MAX_PAYLOAD_BYTES as u64;
 /// A client that sends nothing for this long is considered to have stopped sending.
 const DISCARD_IDLE: Duration = Duration::from_millis(300);
 
-/// Reads the whole body if it has at most `limit` bytes. A declared size is checked before anything is read.
-pub(crate) async fn read_within(mut body: Body, limit: usize) -> Result<Bytes, Refusal> {
+/// Words the refusal of a body of some size, given the limit.
+type TooLarge = fn(Arguments<'_>, usize) -> Refusal;
+
+/// Reads the whole body if it has at most `limit` bytes, which is a limit of the route. A declared size is checked before anything is read.
+pub(crate) async fn read_within(body: Body, limit: usize) -> Result<Bytes, Refusal> {
+    read(body, limit, body_too_large).await
+}
+
+/// Like [`read_within`], for a body that is a payload, and the `max_payload_bytes` of its instance.
+pub(crate) async fn read_payload(body: Body, limit: usize) -> Result<Bytes, Refusal> {
+    read(body, limit, payload_too_large).await
+}
+
+async fn read(mut body: Body, limit: usize, too_large: TooLarge) -> Result<Bytes, Refusal> {
     let declared = body.size_hint().lower();
     let reading = async {
         let read = match declared > limit as u64 {
             true => Err(too_large(format_args!("{declared}"), limit)),
-            false => collect_within(&mut body, limit).await,
+            false => collect_within(&mut body, limit, too_large).await,
         };
         if matches!(&read, Err(err) if err.reason() == Reason::TooLarge) && declared <= DISCARD_BYTES {
             discard(&mut body).await;
@@ -74,7 +87,7 @@ pub(crate) async fn next_piece(body: &mut Body) -> Option<Result<Bytes, Refusal>
     })
 }
 
-async fn collect_within(body: &mut Body, limit: usize) -> Result<Bytes, Refusal> {
+async fn collect_within(body: &mut Body, limit: usize, too_large: TooLarge) -> Result<Bytes, Refusal> {
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
     while let Some(piece) = next_piece(body).await {
@@ -99,7 +112,12 @@ async fn collect_within(body: &mut Body, limit: usize) -> Result<Bytes, Refusal>
     Ok(whole.freeze())
 }
 
-pub(crate) fn too_large(bytes: std::fmt::Arguments<'_>, limit: usize) -> Refusal {
+fn body_too_large(bytes: Arguments<'_>, limit: usize) -> Refusal {
+    let words = format!("the body has {bytes} bytes; this route takes at most {limit}");
+    Refusal::new(Reason::TooLarge, words)
+}
+
+fn payload_too_large(bytes: Arguments<'_>, limit: usize) -> Refusal {
     let words = format!("the payload has {bytes} bytes; this instance takes at most {limit} (`max_payload_bytes`)");
     Refusal::new(Reason::TooLarge, words)
 }

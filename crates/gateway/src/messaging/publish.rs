@@ -25,7 +25,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::http::body::{Share, next_piece, read_within};
+use crate::http::body::{Share, next_piece, read_payload, read_within};
 use crate::http::request::{Call, InPath, parse_instance};
 use crate::http::response::json;
 use crate::messaging::batch;
@@ -214,7 +214,7 @@ pub(crate) async fn publish(
         )
         .await;
     }
-    draft.payload = read_within(body, limit).await?.into();
+    draft.payload = read_payload(body, limit).await?.into();
     draft.content_type = content_type.unwrap_or_else(|| ContentType::detect(&draft.payload));
     let mut publication = Publication {
         instance,
@@ -303,7 +303,7 @@ pub(crate) async fn event(
         BodyFormat::Event => CloudEvent::parse(&read_within(body, event_limit).await?),
         BodyFormat::EventData => {
             let mut event = CloudEvent::from_headers(headers)?;
-            event.set_data(content_type(headers)?, read_within(body, data_limit).await?.into());
+            event.set_data(content_type(headers)?, read_payload(body, data_limit).await?.into());
             Ok(event)
         }
         BodyFormat::Payload | BodyFormat::Events | BodyFormat::Lines => {

@@ -8,7 +8,9 @@ use axum::http::header::CACHE_CONTROL;
 use axum::response::{IntoResponse, Response};
 use bellwether::Timestamp;
 use bellwether::catalogue::Reason as Violation;
-use bellwether_access::{Caller, ClaimsError, LimitsOverride, Permission, TokenId, UserTokenError, UserTokenRequest};
+use bellwether_access::{
+    Caller, ClaimsError, LimitsOverride, MAX_TOKEN_PERMISSIONS, Permission, TokenId, UserTokenError, UserTokenRequest,
+};
 use bellwether_delivery::{Arrival, Reason, Refusal, Transport};
 use bellwether_text::{excerpt, quantity};
 use serde::Deserialize;
@@ -78,7 +80,16 @@ async fn end(call: Call, arrival: Arrival, headers: HeaderMap, path: InPath) -> 
 
 async fn make(call: Call, arrival: Arrival, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
     let maker = maker_of(&call, &arrival, &headers)?;
-    let wanted: Wanted = read_json(body, BODY_BYTES).await?;
+    let wanted: Wanted = read_json(body, BODY_BYTES).await.map_err(|err| match err.reason() {
+        Reason::TooLarge => {
+            let words = format!(
+                "{}, and a token at most {MAX_TOKEN_PERMISSIONS} patterns; use wildcards",
+                err.words()
+            );
+            Refusal::new(Reason::TooLarge, words)
+        }
+        _ => err,
+    })?;
     let age = wanted.expires.map_or(Ok(DEFAULT_AGE), |text| {
         quantity::duration(&text).ok_or_else(|| not_a_duration("expires", "15m", &text))
     })?;

@@ -24,7 +24,7 @@ use bellwether_delivery::{Publication, Reason, Refusal, with_publish_options};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::http::body::{parse_flat, parse_typed, read_within, with_tree};
+use crate::http::body::{parse_flat, parse_typed, read_payload, with_tree};
 use crate::http::request::{Call, InPath, parse_instance};
 use crate::http::response::json;
 use crate::messaging::event_types;
@@ -108,7 +108,7 @@ pub(crate) async fn publish(
         Some(topic) => client.may_publish(instance, topic.as_str())?,
         None => client.may_publish_some(Some(instance))?,
     }
-    let body = read_within(body, api.node.max_payload_bytes(instance)).await?;
+    let body = read_payload(body, api.node.max_payload_bytes(instance)).await?;
     let mut draft = match &message_type {
         &Type::BuiltIn(message_type) => {
             let node = api.node.clone();
@@ -160,7 +160,7 @@ pub(crate) async fn validate(
 
     let (instance, tag) = parse_path(path)?;
     if let Some(own) = event_types::find(&api, instance, &tag, Reason::UnknownType)? {
-        let body = read_within(body, api.node.max_payload_bytes(instance)).await?;
+        let body = read_payload(body, api.node.max_payload_bytes(instance)).await?;
         let payload = parse_flat(&body)?;
         let version = query.schema_version.map_or(NEWEST, NonZeroU16::get);
         let checked = api.node.event_types().check_payload(own, version, &body).ended().await;
@@ -170,7 +170,7 @@ pub(crate) async fn validate(
     }
     check_built_in_version(query.schema_version)?;
     let tag = find_type(instance, &tag).map_or(tag.clone(), |found| found.tag.to_owned());
-    let body = read_within(body, api.node.max_payload_bytes(instance)).await?;
+    let body = read_payload(body, api.node.max_payload_bytes(instance)).await?;
     let validating = with_tree(body, move |body| {
         let (payload, numbers) = parse_typed(body, 1)?;
         let payload = validate_message(instance, &tag, payload)

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::api::Api;
-use crate::http::body::{parse_json, read_within};
+use crate::http::body::{parse_json, read_payload};
 use crate::http::request::{Call, InPath, path_parameter};
 use crate::http::response::{incomplete_if, json};
 use crate::monitoring::services::{hide_output, items, may_receive_alert};
@@ -159,7 +159,7 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
         );
         return Err(Refusal::violation(Violation::InvalidFields, &["alert_id"], words));
     }
-    let body = read_within(body, api.node.max_payload_bytes(Instance::Alerts)).await?;
+    let body = read_payload(body, api.node.max_payload_bytes(Instance::Alerts)).await?;
     client.spend(body.len())?;
     let mut ack = Acknowledgement::parse(parse_json(&body)?, client.token_name())?;
     let alerts = api.node.alerts();

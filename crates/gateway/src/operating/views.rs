@@ -7,6 +7,7 @@ use axum::response::Response;
 use bellwether::{Member, Node, NodeId, Timestamp};
 use bellwether_access::TokenOfKey;
 use bellwether_delivery::Refusal;
+use bellwether_message::Hosts;
 use bellwether_message::views::Tags;
 use bellwether_message::views::roster::ListedMember;
 use serde::{Deserialize, Serialize};
@@ -16,14 +17,15 @@ use crate::http::client::Client;
 use crate::http::request::{Call, parse_instance, parse_topic};
 use crate::http::response::json;
 use crate::monitoring::alerts::may_hide_some;
-use crate::monitoring::services::{has_all, items, wanted_tags};
+use crate::monitoring::services::{items, wanted_tags};
 use crate::routes::list_routes;
 
 list_routes! {
     /// The members that this node knows, including itself
     /// ?tags text (role=web) - only hosts with all of these tags, separated by commas
     /// ?hosts text (web-7) - only these hosts, separated by commas
-    /// 200 Member[] - all that run, or have been down for less than five minutes
+    /// 200 Member[] - all that run, or have been down for less than five minutes; one that this node has never reached is
+    ///   `down`, with an empty `version`
     /// Member = {node address version: text, epoch: count, state: 'self'|'alive'|'suspect'|'down', in out: boolean,
     ///   zone?: text (fra1), tags?: {*: text}, duplicate?: text (192.0.2.7:7400),
     ///   problems?: text (92 % of disk is used on a)[]}
@@ -104,29 +106,37 @@ pub(crate) async fn members(Call { api, client, query }: Call<MembersQuery>) -> 
 
 /// The hosts that the parameters `hosts` and `tags` select; all, if neither is given.
 #[derive(Debug)]
-pub(crate) struct HostSelection {
-    hosts: Vec<String>,
-    tags: Vec<(String, String)>,
-}
+pub(crate) struct HostSelection(Hosts);
 
 impl HostSelection {
     pub(crate) fn parse(hosts: Option<&str>, tags: Option<&str>) -> Result<Self, Refusal> {
-        Ok(Self {
-            tags: wanted_tags(tags)?,
-            hosts: items("hosts", hosts, "web-1,web-2")?,
-        })
+        let mut selected = Hosts::all();
+        for (name, value) in wanted_tags(tags)? {
+            selected = selected.with_tag(&name, &value);
+        }
+        for name in items("hosts", hosts, "web-1,web-2")? {
+            selected = selected.named(&name);
+        }
+        Ok(Self(selected))
     }
 
     pub(crate) fn has(&self, node: &NodeId, tags: &Tags) -> bool {
-        let is_named = self.hosts.is_empty() || self.hosts.iter().any(|host| host == node.as_str());
-        is_named && has_all(tags, &self.tags)
+        self.0.has(node.as_str(), tags)
     }
 }
 
 pub(crate) fn member_rows(node: &Node) -> Vec<ListedMember<Member>> {
     let duplicates: BTreeMap<_, _> = node.duplicates().into_iter().collect();
     let (mut problems, services) = (node.problems(), node.services());
-    let members = node.members().into_iter().map(|member| ListedMember {
+    let mut members = node.members();
+    members.extend(
+        node.internals()
+            .mesh()
+            .into_iter()
+            .flat_map(|mesh| mesh.unreached_members()),
+    );
+    members.sort_by(|one, other| one.node.cmp(&other.node));
+    let members = members.into_iter().map(|member| ListedMember {
         zone: node.zone_of(&member.node).map(|zone| zone.to_string()),
         tags: services.tags_of(&member.node),
         duplicate: duplicates.get(&member.node).copied(),

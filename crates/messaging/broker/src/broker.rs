@@ -22,6 +22,7 @@ mod stop;
 mod storage;
 mod subscribe;
 mod tap;
+mod told_times;
 mod topic_watch;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -49,6 +50,8 @@ pub use self::spooling::NeededFrom;
 pub use self::storage::{NotStored, StorageProblem};
 pub use self::subscribe::SubscribeError;
 pub use self::tap::{MAX_TAPPED_PATTERNS, Tap, TapOverflow};
+pub use self::told_times::ToldTime;
+use self::told_times::ToldTimes;
 pub use self::topic_watch::TopicWatch;
 use crate::client_memory::ClientMemory;
 use crate::counters::Counters;
@@ -84,7 +87,7 @@ pub struct Broker {
     withheld: Option<Arc<dyn Withheld>>,
 }
 
-/// Messages that the nodes still retain, but that replays must leave out.
+/// Messages that a replay or a subscription must leave out.
 pub trait Withheld: std::fmt::Debug + Send + Sync {
     /// Whether a message is one of them.
     fn has(&self, message: &Envelope) -> bool;
@@ -116,6 +119,8 @@ struct Inner {
     continued: OnceLock<Vec<Epoch>>,
     earlier: OnceLock<Vec<EarlierEpoch>>,
     is_spoilt: AtomicBool,
+    /// No other lock is taken while it is held.
+    told_times: Mutex<ToldTimes>,
 }
 
 impl Broker {
@@ -168,6 +173,7 @@ impl Broker {
                 continued: OnceLock::new(),
                 earlier: OnceLock::new(),
                 is_spoilt: AtomicBool::new(false),
+                told_times: Mutex::default(),
             }),
             is_nodes_own: false,
             client: None,

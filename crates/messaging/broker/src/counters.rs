@@ -19,6 +19,8 @@ pub struct Counters {
     pub received: Total,
     /// Local subscriptions that were ended because they read too slowly.
     pub disconnected: Total,
+    /// Requests that were late or meant for other hosts, counted once per subscription.
+    pub withheld_requests: Total,
     /// Time from publishing to delivery of the messages in `delivered`.
     pub latency: Latency,
     dropped: [Total; DropReason::ALL.len()],

@@ -44,7 +44,7 @@ pub use self::backlog::BatchTail;
 pub use self::broker::{
     Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, MAX_TAPPED_PATTERNS, NeededFrom,
     NotPublished, NotStored, NumberedKeys, PublishError, PublishedUntil, QueueSeat, Queues, StorageProblem,
-    SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch, UserShare, Waiting, Wakeups, Withheld,
+    SubscribeError, SubscriptionInfo, Tap, TapOverflow, ToldTime, TopicWatch, UserShare, Waiting, Wakeups, Withheld,
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, MAX_HOLD_END, Missed, Moment, unknown_end};
 #[doc(hidden)]

@@ -162,6 +162,7 @@ impl Draft {
         }
         if let Some(address) = &self.reply_to {
             check_text("reply_to", address, MAX_REPLY_TO_BYTES)?;
+            crate::RequestTerms::read(self.headers.view())?;
         }
         Ok(())
     }
@@ -227,6 +228,14 @@ pub enum DraftError {
     ControlCharacter {
         /// Name of the field.
         field: &'static str,
+    },
+    /// A header that says where or until when a request is meant cannot be read.
+    #[error("the header `{header}` of the request cannot be read; write it like `{example}`")]
+    RequestHeader {
+        /// Name of the header.
+        header: &'static str,
+        /// A valid value.
+        example: &'static str,
     },
     /// The value for the payload cannot be written as JSON, such as a map whose keys are lists.
     #[error("the payload cannot be written as JSON: {words}")]

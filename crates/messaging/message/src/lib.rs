@@ -35,6 +35,7 @@ mod held_once;
 mod on_demand;
 mod publisher_headers;
 mod record;
+mod request_terms;
 #[cfg(test)]
 mod sample;
 mod segment;
@@ -91,6 +92,9 @@ pub use self::order_key::{OrderKey, OrderKeyError};
 pub use self::overlap::overlap;
 pub use self::pattern::Pattern;
 pub use self::publisher_headers::{EXPIRES_AT, IDEMPOTENCY_KEY, LONG_SUBJECT, NATS_MESSAGE_ID, USER, USER_DATA_PREFIX};
+pub use self::request_terms::Hosts;
+#[doc(hidden)]
+pub use self::request_terms::{RequestTerms, TIME_LIMIT};
 pub use self::seal::{Absorbed, FrameKind, SealError, Sealer};
 pub use self::segment::{Piece, Segment};
 pub use self::severity::{Severity, SeverityError};

@@ -247,6 +247,7 @@ impl FrameReader {
                 let group = Pattern::new(pattern).map_err(|_| OrderError)?;
                 broker.deliver_dropped(self.slot, self.instance, &group, dropped(first, last, count)?);
             }
+            Mark::Time(time) => broker.on_time_told(&self.source.node, self.instance, time.into()),
             Mark::Skipped { through } => {
                 feed.on_skipped(through)?;
                 broker.skip(self.slot, self.instance, through);

@@ -1,6 +1,8 @@
 //! Marks: statements about a feed, sent in its data stream between the messages.
 
-use bellwether_message::codec::{BorrowDecode, Encode};
+use bellwether_broker::ToldTime;
+use bellwether_message::codec::{BorrowDecode, Decode, Encode};
+use bellwether_message::{Epoch, Place, Timestamp};
 
 /// A statement about a feed. Signed like a message; the signature covers the kind of frame, so a mark cannot pass for a
 /// message.
@@ -63,4 +65,35 @@ pub enum Mark<'a> {
         /// Upper bound for their number.
         count: u64,
     },
+    /// What the clock of the source shows. Sent before a request with a time limit that has waited.
+    Time(FeedTime),
+}
+
+/// A [`ToldTime`] as it is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[bincode(crate = "bellwether_message::codec::bincode")]
+pub struct FeedTime {
+    epoch: u64,
+    seq: u64,
+    millis: i64,
+}
+
+impl From<ToldTime> for FeedTime {
+    fn from(told: ToldTime) -> Self {
+        Self {
+            epoch: told.through.epoch.0,
+            seq: told.through.seq,
+            millis: told.time.as_millis(),
+        }
+    }
+}
+
+impl From<FeedTime> for ToldTime {
+    fn from(FeedTime { epoch, seq, millis }: FeedTime) -> Self {
+        let epoch = Epoch(epoch);
+        Self {
+            through: Place { epoch, seq },
+            time: Timestamp::from_millis(millis),
+        }
+    }
 }

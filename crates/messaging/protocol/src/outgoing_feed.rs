@@ -5,6 +5,7 @@ mod messages;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_broker::matcher::Matcher;
 use bellwether_broker::{BatchTail, Broker, Dropped, GapCause, QueueSeat, Stored};
@@ -26,6 +27,8 @@ const SKIP_MARK: u64 = 1024;
 /// Maximum number of messages looked at in one fill, so that a peer that wants little of a long backlog does not hold
 /// up the others.
 const FILL_MESSAGES: u64 = 8_192;
+/// A request that has waited this long for the link is sent with a [`Mark::Time`].
+const WAITED_FROM: Duration = Duration::from_millis(100);
 
 /// One instance's feed on its way to one peer. Lives as long as the link.
 ///
@@ -255,6 +258,7 @@ impl OutgoingFeed {
                 {
                     tail = BatchTail { batch, from: 0 };
                 }
+                self.tell_time(broker, &tail, sealer, out)?;
                 messages += match self.chosen(&tail) {
                     chosen if chosen.is_empty() => self.put_wanted(&tail, out),
                     chosen => self.put_chosen(&tail, &chosen, sealer, out)?,
@@ -283,6 +287,23 @@ impl OutgoingFeed {
             self.report_skips(broker, out)?;
         }
         Ok((Filled::CaughtUp, messages))
+    }
+
+    /// Lets the peer find out which of these requests are late.
+    fn tell_time(
+        &self,
+        broker: &Broker,
+        tail: &BatchTail,
+        sealer: &Sealer,
+        out: &mut FrameBuffer,
+    ) -> Result<(), SealError> {
+        let mut messages = tail.batch.clone().range(tail.from..tail.batch.len()).peekable();
+        let has_waited = (messages.peek()).is_some_and(|oldest| broker.least_age(oldest) >= WAITED_FROM);
+        if has_waited && messages.any(|message| message.has_time_limit()) {
+            let time = broker.time_to_tell(self.instance);
+            out.put_mark(&sealer.seal_mark(&Mark::Time(time.into()))?);
+        }
+        Ok(())
     }
 
     /// Tells the peer from which seq on its new patterns are live.
@@ -320,6 +341,7 @@ impl OutgoingFeed {
                     let is_signed = batch.key() == sealer.key();
                     let re_signed = if is_signed { None } else { sealer.re_sign(&batch, from) };
                     let tail = re_signed.map_or(BatchTail { batch, from }, |batch| BatchTail { batch, from: 0 });
+                    self.tell_time(broker, &tail, &sealer, out)?;
                     // One by one, because messages from disk have no framing of their own.
                     messages += self.put_chosen(&tail, &self.chosen(&tail), &sealer, out)?;
                 }

@@ -21,6 +21,7 @@ pub use self::positions::Positions;
 pub use self::reader::{Hole, Origins, ReadContext, ZoneReader};
 pub use self::sender::{PatternReceiver, TapError, ZoneSender};
 use crate::frame::{FrameError, put_mark};
+use crate::mark::FeedTime;
 
 /// Marks that the reader sends.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, BorrowDecode)]
@@ -63,6 +64,8 @@ enum FromSender<'a> {
     Ended(u32, u64),
     /// The pattern of a queue group, and the first seq, last seq and number of messages that may have reached no member.
     Dropped(u32, &'a str, u64, u64, u64),
+    /// The time that the origin of the next message has told.
+    Time(u32, FeedTime),
 }
 
 fn put<T: Encode>(mark: &T, out: &mut BytesMut) {

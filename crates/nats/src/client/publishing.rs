@@ -223,13 +223,15 @@ impl Client {
         instance: Instance,
         target: Option<&Target>,
     ) -> Result<Outcome, Fault> {
+        let node = self.server.node.internals();
+        let unanswered = (message.reply).filter(|_| !node.has_responder(instance, self.drafts.topic()));
+        if unanswered.is_some() && node.expects_responder(instance, self.drafts.topic()) {
+            return Ok(Outcome::Retry(self.wait_for_responder(instance)));
+        }
         if let Some(pause) = self.check_limits(message)? {
             return Ok(Outcome::Retry(pause));
         }
-        if let Some(reply) = message.reply
-            && self.options.no_responders
-            && !self.server.node.is_wanted(instance, self.drafts.topic().as_str())
-        {
+        if let Some(reply) = unanswered.filter(|_| self.options.no_responders) {
             // The request is not published: after "no responders" it must not be delivered.
             self.send_no_responders(message.subject, reply);
             return Ok(self.acknowledge());
@@ -264,6 +266,15 @@ impl Client {
         Hold::Until(Box::pin(
             async move { node.internals().spool_room(instance, &topic).await },
         ))
+    }
+
+    /// The client is not read meanwhile.
+    fn wait_for_responder(&self, instance: Instance) -> Hold {
+        let node = self.server.node.clone();
+        let topic = self.drafts.topic().clone();
+        Hold::Until(Box::pin(async move {
+            node.internals().wait_for_responder(instance, &topic).await
+        }))
     }
 
     /// The node takes a message for a duplicate for two minutes. That is left to streams if they may have a shorter window.

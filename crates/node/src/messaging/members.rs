@@ -15,7 +15,7 @@ impl Node {
     /// All members of all zones with their states, by name. Unlike [`members`](Self::members), it also has those that have
     /// stopped, or have been down for more than five minutes. They stay until they are [forgotten](Self::forget).
     pub fn member_lives(&self) -> Vec<MemberLife> {
-        let mut lives = self.mesh().map(Mesh::lives).unwrap_or_default();
+        let mut lives = self.mesh().map(Mesh::listed_lives).unwrap_or_default();
         lives.retain(|member| member.life != Life::Forgotten);
         lives
     }

@@ -94,6 +94,7 @@ impl Messaging {
             event_types: EventTypes::open(disk, &data_dir, (&broker, mesh.as_ref()), &supervisor),
             presence: Presence::new(Source::clone(broker.source()), mesh.clone(), supervisor.clone()),
             cluster: config.cluster.clone(),
+            doubt: Default::default(),
             version: config.version,
             listen: config.listen,
             started: Instant::now(),

@@ -175,6 +175,7 @@ impl Internals<'_> {
         let subscription = Subscription::from(self.node.broker_for(client).subscribe(instance, patterns)?);
         Ok(subscription
             .selected_by(selection)
+            .guarded_by(Some(crate::hooks::request_guard(self.node)))
             .observed_by(self.node.spans().observer()))
     }
 
@@ -200,6 +201,7 @@ impl Internals<'_> {
         pace: Pace,
     ) -> Result<Subscription, SubscribeError> {
         let (patterns, mut selection) = select(instance, patterns, severity);
+        let guard = search.is_none().then(|| crate::hooks::request_guard(self.node));
         if let Some((mut search, caller)) = search {
             search.query.severity = severity.map(|severity| severity.to_string()).unwrap_or_default();
             let further = selection.take();
@@ -221,7 +223,7 @@ impl Internals<'_> {
         let (mesh, supervisor) = (self.node.mesh(), self.node.supervisor());
         let subscription =
             bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
-        Ok(subscription.observed_by(self.node.spans().observer()))
+        Ok(subscription.guarded_by(guard).observed_by(self.node.spans().observer()))
     }
 
     /// The number of this node's patterns up to which an application's user gets more. `held` includes those that it asks for.

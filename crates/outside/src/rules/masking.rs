@@ -37,7 +37,7 @@ fn regex(pattern: &str) -> Regex {
 }
 
 /// A text without the credentials in its URLs, and without the values of names such as `password`.
-pub(crate) fn masked(text: &str) -> String {
+pub fn masked(text: &str) -> String {
     let text = IN_URL.replace_all(text, |found: &Captures<'_>| {
         let end = found.name("end").or(found.name("at")).map_or("", |end| end.as_str());
         match found.name("password").is_some_and(|it| begins_with_port(it.as_str())) {

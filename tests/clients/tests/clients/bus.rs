@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether::bus::{ChangeKind, Error, MemberList, Subscription};
+use bellwether::bus::{ChangeKind, Error, Hosts, MemberList, Subscription, Unanswered};
 use bellwether::config::Overflow;
 use bellwether::{Bus, Instance, Node};
 use bellwether_client::{Client, Draft, Topic};
@@ -38,6 +38,8 @@ for_both! {
     a_reply_goes_only_to_an_inbox,
     a_draft_keeps_its_fields_and_its_key_holds_at_every_node,
     a_responder_says_that_it_has_failed,
+    a_request_to_many_runs_only_on_the_selected_hosts,
+    the_asker_is_told_of_a_reply_that_is_too_large,
     members_are_selected_by_their_tags,
     a_bus_outlives_the_runtime_of_its_first_request,
     a_slow_reader_is_told_of_each_lost_message,
@@ -208,6 +210,57 @@ async fn a_responder_says_that_it_has_failed(source: Source) {
     let question = Draft::new(Topic::new("prices").unwrap(), "wanted").text("sku-7");
     let answer = unaware.request(Instance::Events, &question, SOON).await.unwrap();
     assert_eq!(answer.payload, "too late");
+}
+
+async fn a_request_to_many_runs_only_on_the_selected_hosts(source: Source) {
+    let mesh = mesh(source).await;
+    let mut responders = JoinSet::new();
+    for bus in [&mesh.bus, &mesh.far] {
+        let mut requests = bus.subscribe::<bool>("count").await.unwrap();
+        responders.spawn(async move {
+            for count in 1.. {
+                let request = next(&mut requests).await.unwrap();
+                match request.payload {
+                    true => request.reply(&count).await.unwrap(),
+                    false => request.reply_failed("no").await.unwrap(),
+                }
+            }
+        });
+    }
+    let bus = mesh.bus.with_timeout(SOON);
+    let counts = async |hosts: Hosts| {
+        let answers = bus.request_all::<u32>(&hosts, "count", &true).await.unwrap();
+        assert!(answers.unanswered.is_empty() && answers.unselected.is_empty());
+        let replies = answers.replies.iter();
+        let counts = replies.map(|reply| format!("{} {}", reply.reporting_node, reply.payload));
+        Vec::from_iter(BTreeSet::from_iter(counts))
+    };
+    assert_eq!(counts(Hosts::all().named("peer")).await, ["peer 1"]);
+    assert_eq!(counts(Hosts::all().named("peer")).await, ["peer 2"]);
+    assert_eq!(counts(Hosts::all().named("own")).await, ["own 1"]);
+    assert_eq!(counts(Hosts::all()).await, ["own 2", "peer 3"]);
+
+    let with_typo = Hosts::all().named("peer").named("typo");
+    let answers = bus.request_all::<u32>(&with_typo, "count", &false).await.unwrap();
+    assert!(!answers.is_complete());
+    let reasons = Vec::from_iter(answers.unanswered.into_values());
+    assert_eq!(reasons, [Unanswered::Failed("no".to_owned()), Unanswered::NotAMember]);
+    let nobody = Hosts::all().with_tag("role", "typo");
+    let refused = bus.request_all::<u32>(&nobody, "count", &true).await.unwrap_err();
+    assert_eq!(refused.to_string(), "no member is selected");
+}
+
+async fn the_asker_is_told_of_a_reply_that_is_too_large(source: Source) {
+    let mesh = mesh(source).await;
+    let mut requests = mesh.bus.subscribe_text("list").await.unwrap();
+    let answering = async { next(&mut requests).await.unwrap().reply_bytes(vec![0; 2_000_000]).await };
+    let patient = mesh.far.with_timeout(SOON);
+    let (answered, asked) = tokio::join!(answering, patient.request_text("list", ""));
+    assert!(answered.is_err());
+    let Err(Error::ResponderFailed { reason, .. }) = asked else {
+        panic!("{asked:?}");
+    };
+    assert!(reason.contains("max_payload_bytes"), "{reason}");
 }
 
 async fn members_are_selected_by_their_tags(source: Source) {

@@ -68,6 +68,8 @@ pub(crate) struct Machine {
     /// The last byte of the address that it advertises, if that is not its own.
     pub(crate) advertises: Option<usize>,
     pub(crate) gossip_interval: Option<Duration>,
+    /// The number of its clock, if it does not share the first.
+    pub(crate) own_clock: Option<usize>,
     /// The host whose name its node has, if that is another host.
     pub(crate) clone_of: Option<usize>,
     /// Whether it keeps [`ON_DISK`] on disk, with copies at two other nodes.
@@ -158,7 +160,7 @@ impl Fleet {
             })
             .host(Host {
                 sockets: Arc::new(sockets.clone()),
-                clock: clock::of(1),
+                clock: clock::of(machine.own_clock.unwrap_or(1)),
             });
         if !machine.follows_seed {
             builder = builder.listen("0.0.0.0:7400".parse().unwrap());

@@ -1,27 +1,27 @@
 //! `bellwether reply`: answers requests.
 
+mod command;
+
 use std::num::NonZeroUsize;
-use std::pin::pin;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use bellwether_client::bus::{FAILED_EVENT, REPORT_FAILURE};
-use bellwether_client::{Client, Delivery, Message, ReplyError, StreamError, Subscription};
-use bellwether_message::{Instance, MAX_PAYLOAD_BYTES, Pattern};
+use bellwether_client::bus::{FAILED_EVENT, REPORT_FAILURE, UNPUBLISHED_REPLY};
+use bellwether_client::{Client, Delivery, Message, PublishError, ReplyError, StreamError, Subscription};
+use bellwether_message::{Instance, Pattern};
+use bellwether_text::with_causes;
 use bytes::Bytes;
 use clap::Args;
 use futures_util::{Stream, StreamExt, stream};
-use tokio::io::AsyncReadExt;
-use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use self::command::Failed;
 use crate::arguments::values::in_queue;
 use crate::ask::NodeOptions;
-use crate::commands::messaging::message_command::{Guard, for_message, wait_with_input};
+use crate::commands::messaging::message_command::Guard;
 use crate::commands::messaging::subscribe::notice::{gap_text, subscribed_text};
 use crate::duration;
 use crate::failure::{Failure, print_stderr, print_warnings};
@@ -34,7 +34,6 @@ const EVENT: &str = "reply";
 /// After SIGTERM: the time for reading the requests that are on their way from the node, and their maximum number.
 const RECEIVED_WITHIN: Duration = Duration::from_millis(20);
 const MAX_RECEIVED: usize = 4096;
-const CANNOT_READ: &str = "cannot read the output of the command";
 
 /// Answer requests until Ctrl-C
 ///
@@ -51,7 +50,7 @@ pub(crate) struct Reply {
     /// Reply with the output of this shell command, run once per request with the payload on standard input and
     /// BELLWETHER_TOPIC, _INSTANCE, _EVENT, _ID, _REPLY_TO, _CORRELATION_ID, _CONTENT_TYPE, _ORIGINATING_NODE,
     /// _REPORTING_NODE and _HEADER_BELLWETHER_USER in its environment; if it fails, only a request with the header
-    /// `Report-Failure: true` gets a reply, with the event tag `reply_failed`
+    /// `Report-Failure: true` gets a reply, with the event tag `reply_failed` and the last line of its errors
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["payload", "echo"])]
     command: Option<String>,
     /// Reply with the payload of the request
@@ -196,7 +195,7 @@ fn print_status(delivery: &Delivery) {
 
 /// Answers a request, or reports on stderr why it could not.
 async fn send_reply(client: &Client, source: &ReplySource, request: Message) {
-    let (instance, mut draft) = match request.reply(EVENT) {
+    let (instance, draft) = match request.reply(EVENT) {
         Ok(reply) => reply,
         // Without `reply_to` it is not a request.
         Err(ReplyError::NotWanted) => return,
@@ -209,80 +208,40 @@ async fn send_reply(client: &Client, source: &ReplySource, request: Message) {
             command,
             time_limit,
             guard,
-        } => run(guard, command, *time_limit, &request).await,
+        } => command::run(guard, command, *time_limit, &request).await,
     };
-    let payload = match payload {
-        Ok(payload) => payload,
-        Err(err) if request.headers.view().get(REPORT_FAILURE) == Some("true") => {
-            let why = format!("{err:#}");
-            print_stderr(format_args!("cannot answer {}: {}", request.id, printable(&why)));
-            draft.event = FAILED_EVENT.into();
-            why.into()
+    let (cause, detail) = match payload {
+        Ok(payload) => {
+            let (content_type, payload) = match source {
+                ReplySource::Echo => (request.content_type.clone(), payload),
+                _ => input::typed_payload(payload, None),
+            };
+            match client
+                .publish(instance, &draft.clone().payload(content_type, payload))
+                .await
+            {
+                Ok(_) => return,
+                Err(err @ (PublishError::Ambiguous { .. } | PublishError::Unconfirmed { .. })) => {
+                    return print_stderr(format_args!("the reply to {} may be lost: {err}", request.id));
+                }
+                Err(err) => (UNPUBLISHED_REPLY.to_owned(), with_causes(err)),
+            }
         }
-        Err(err) => {
-            return print_stderr(format_args!(
-                "no reply to {}: {}",
-                request.id,
-                printable(&format!("{err:#}"))
-            ));
-        }
+        Err(Failed { cause, last_error }) => (format!("{cause:#}"), last_error),
     };
-    let (content_type, payload) = match source {
-        ReplySource::Echo => (request.content_type.clone(), payload),
-        _ => input::typed_payload(payload, None),
+    let why = match detail.is_empty() {
+        true => cause.clone(),
+        false => format!("{cause}: {detail}"),
     };
-    if let Err(err) = client.publish(instance, &draft.payload(content_type, payload)).await {
-        print_stderr(format_args!("the reply to {} was not published: {err}", request.id));
+    let headers = request.headers.view();
+    if headers.get(REPORT_FAILURE) != Some("true") {
+        return print_stderr(format_args!("no reply to {}: {}", request.id, printable(&why)));
     }
-}
-
-/// Runs the command with the payload of the request on standard input, and returns its output.
-async fn run(guard: &Guard, command: &str, time_limit: Duration, request: &Message) -> anyhow::Result<Bytes> {
-    let mut running = guard.run(for_message(command, request).stdout(Stdio::piped()))?;
-    let ended = timeout(time_limit, communicate(&mut running.child, &request.payload)).await;
-    ended.map_err(|_| anyhow::anyhow!("the command did not end within {} s", time_limit.as_secs_f64()))?
-}
-
-/// Returns the output of the command once it has ended. A process that it has left behind may still have the pipes.
-async fn communicate(child: &mut Child, input: &[u8]) -> anyhow::Result<Bytes> {
-    let mut stdout = child.stdout.take().context("the command has no output")?;
-    let mut waiting = pin!(wait_with_input(child, input));
-    let (mut output, mut is_read) = (Vec::new(), false);
-    let check = |output: &[u8]| {
-        anyhow::ensure!(
-            output.len() <= MAX_PAYLOAD_BYTES,
-            "the output of the command has more than {MAX_PAYLOAD_BYTES} bytes"
-        );
-        Ok(())
-    };
-    let status = loop {
-        tokio::select! {
-            status = &mut waiting => break status?,
-            read = stdout.read_buf(&mut output), if !is_read => is_read = read.context(CANNOT_READ)? == 0,
-        }
-        check(&output)?;
-    };
-    anyhow::ensure!(status.success(), "the command failed: {status}");
-    // All that the command has written is in the pipe by now.
-    let rest = rustix::io::ioctl_fionread(&stdout).context(CANNOT_READ)?;
-    stdout.take(rest).read_to_end(&mut output).await.context(CANNOT_READ)?;
-    check(&output)?;
-    Ok(output.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::process::Command;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_command_is_answered_although_a_process_that_it_has_started_keeps_its_output() {
-        // `cat` ends with the test, which holds its input.
-        let (kept_open, _writer) = std::io::pipe().unwrap();
-        let mut command = Command::new("/bin/sh");
-        command.args(["-c", "exec 3<&0; cat <&3 & head -c 200000 /dev/zero"]);
-        let mut child = command.stdin(kept_open).stdout(Stdio::piped()).spawn().unwrap();
-        assert_eq!(communicate(&mut child, b"").await.unwrap().len(), 200_000);
+    print_stderr(format_args!("cannot answer {}: {}", request.id, printable(&why)));
+    // The user of an application is a stranger to this host.
+    let mut failure = draft.text(if headers.user().is_some() { cause } else { why });
+    failure.event = FAILED_EVENT.into();
+    if let Err(err) = client.publish(instance, &failure).await {
+        print_stderr(format_args!("the reply to {} was not published: {err}", request.id));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bellwether_client::bus::{FAILED_EVENT, REPORT_FAILURE};
 use bellwether_client::{Message, RequestError};
-use bellwether_message::{Instance, Topic};
+use bellwether_message::{Instance, RequestTerms, Topic};
 use clap::Args;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ use crate::service_list::TagOptions;
 
 /// Send a request and print the replies
 #[derive(Debug, Args)]
-#[command(mut_arg("tags", |tags| tags.requires("all").help("With --all: expect replies from the hosts with this tag; repeatable")))]
+#[command(mut_arg("tags", |tags| tags.requires("all").help("With --all: ask only the hosts with this tag; repeatable")))]
 pub(crate) struct Request {
     /// Instance to publish to, one of the ten that `bellwether instances` shows
     instance: Instance,
@@ -31,17 +31,17 @@ pub(crate) struct Request {
     /// Payload of the request: text, `@FILE`, or `@-` for standard input [default: empty]
     #[arg(default_value = "", hide_default_value = true)]
     payload: Input,
-    /// How long to wait for all replies together, such as `500ms` or `2s`
+    /// How long to wait for all replies together, such as `500ms` or `2s`. A host that the request reaches later does not run it
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration::parse)]
     timeout: Duration,
     /// Number of replies to wait for
     #[arg(long, value_name = "N", default_value = "1")]
     replies: NonZeroU64,
-    /// Wait for one reply from each member that --host and --tag select [default: all but ephemeral members]. The topic, not
-    /// this selection, decides who gets the request
+    /// Wait for one reply from each member that --host and --tag select [default: all but ephemeral members]. Other hosts do
+    /// not get the request
     #[arg(long, conflicts_with = "replies")]
     all: bool,
-    /// With --all: expect a reply from this host; repeatable
+    /// With --all: ask only this host; repeatable
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',', requires = "all")]
     hosts: Vec<String>,
     #[command(flatten)]
@@ -60,6 +60,11 @@ impl Request {
             .headers
             .replace(REPORT_FAILURE, "true")
             .map_err(Failure::usage)?;
+        let terms = RequestTerms {
+            time_limit: Some(self.timeout),
+            ..RequestTerms::default()
+        };
+        terms.write(&mut request.headers).map_err(Failure::usage)?;
         self.node.with_client(async |client| {
             if self.all {
                 return self.ask_all(&client, request).await;

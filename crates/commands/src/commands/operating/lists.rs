@@ -13,7 +13,7 @@ use crate::commands::operating::member_watch;
 use crate::facts;
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, Paint, printable};
-use crate::service_list::{TagOptions, tags_text};
+use crate::service_list::{TagOptions, tags_text, warn_of_unmatched};
 use crate::table::{Columns, render_lines};
 
 const MEMBERS: Columns = Columns("NODE EPOCH ADDRESS STATE IN OUT VERSION");
@@ -74,7 +74,13 @@ impl Members {
         self.node.with_client(async |client| {
             if self.watch {
                 let lists = self.tags.watch_members(&client, &self.names).await?;
-                return member_watch::run(lists, self.node.format(), self.command.as_deref()).await;
+                return member_watch::run(
+                    lists,
+                    &self.tags.among(&self.names),
+                    self.node.format(),
+                    self.command.as_deref(),
+                )
+                .await;
             }
             let members = self.node.send(&client, Method::Get, "/v1/members", "").await?;
             let hosts = self.hosts(&client).await?;
@@ -86,6 +92,7 @@ impl Members {
             } else {
                 roster.unwrap_or_default()
             };
+            self.warn_of_unmatched(&rows, &roster, &hosts);
             if self.with_absent {
                 add_absent(&mut rows, &roster);
             }
@@ -182,8 +189,18 @@ impl Members {
         }
     }
 
+    /// A member that is only absent is no typing error.
+    fn warn_of_unmatched(&self, rows: &[Value], roster: &Roster, hosts: &HostList) {
+        let mut all = rows.to_vec();
+        add_absent(&mut all, roster);
+        self.add_tags(&mut all, hosts, |_| None);
+        let selected = Vec::from_iter(all.iter().filter_map(|row| row["node"].as_str()));
+        warn_of_unmatched(&self.tags.among(&self.names), &selected);
+    }
+
     /// Gives the rows their tags, and keeps those that `--host` and `--tag` select. `list` also has absent members.
     fn add_tags(&self, rows: &mut Vec<Value>, list: &HostList, shown: impl Fn(&Tags) -> Option<Value>) {
+        let selected = self.tags.among(&self.names);
         rows.retain_mut(|row| {
             let host = list.hosts.iter().find(|(node, _)| row["node"] == node.as_str());
             let listed = row.as_object_mut().and_then(|fields| fields.remove("tags"));
@@ -194,8 +211,7 @@ impl Members {
             if let Some(tags) = shown(tags) {
                 row["tags"] = tags;
             }
-            let is_named = self.names.is_empty() || self.names.iter().any(|name| row["node"] == *name);
-            is_named && self.tags.select(tags)
+            selected.has(row["node"].as_str().unwrap_or_default(), tags)
         });
     }
 }

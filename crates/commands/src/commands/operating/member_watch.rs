@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use bellwether_client::{Loss, MemberWatch};
+use bellwether_message::Hosts;
 use bellwether_message::views::member_list::{Follower, MemberList, WatchedMember};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -13,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::commands::messaging::message_command::{Guard, wait_with_input};
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
-use crate::service_list::tags_text;
+use crate::service_list::{tags_text, warn_of_unmatched};
 
 /// Changes within this time after the first give one run. The node looks for changes every 400 ms.
 const GATHER_FOR: Duration = Duration::from_millis(500);
@@ -24,7 +25,12 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 type Trusted = Option<Vec<WatchedMember>>;
 
 /// Runs until the node refuses the watch, or standard output is closed.
-pub(super) async fn run(lists: MemberWatch, format: Format, command: Option<&str>) -> Result<(), Failure> {
+pub(super) async fn run(
+    lists: MemberWatch,
+    hosts: &Hosts,
+    format: Format,
+    command: Option<&str>,
+) -> Result<(), Failure> {
     let (sender, receiver) = watch::channel(None);
     let running = async {
         match command {
@@ -33,12 +39,17 @@ pub(super) async fn run(lists: MemberWatch, format: Format, command: Option<&str
         }
     };
     tokio::select! {
-        ended = follow(lists, format, &sender) => ended,
+        ended = follow(lists, hosts, format, &sender) => ended,
         ended = running => ended,
     }
 }
 
-async fn follow(mut lists: MemberWatch, format: Format, trusted: &watch::Sender<Trusted>) -> Result<(), Failure> {
+async fn follow(
+    mut lists: MemberWatch,
+    hosts: &Hosts,
+    format: Format,
+    trusted: &watch::Sender<Trusted>,
+) -> Result<(), Failure> {
     print_stderr("watching the members");
     let mut follower = Follower::default();
     loop {
@@ -52,6 +63,12 @@ async fn follow(mut lists: MemberWatch, format: Format, trusted: &watch::Sender<
         };
         let (before, was_cut_off) = (follower.trusted.clone(), follower.is_cut_off);
         let Some(list) = follower.on_list(list) else { continue };
+        if before.is_none() && !list.cut_off {
+            warn_of_unmatched(
+                hosts,
+                &Vec::from_iter(list.members.iter().map(|member| member.node.as_str())),
+            );
+        }
         match format {
             Format::Json => output::print_json(&list)?,
             Format::Text => output::write(lines(&list, before.as_deref(), was_cut_off))?,

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{STREAM_NAME, parse_name};
 use crate::api::Api;
-use crate::http::body::{List, read_within};
+use crate::http::body::{List, read_payload, read_within};
 use crate::http::request::{Call, InPath};
 use crate::http::response::json;
 use crate::messaging::cloud_event::{CloudEvent, EventDestination};
@@ -197,11 +197,10 @@ async fn read_events(
             return Ok(Events::Drafts(vec![of_cloud_event(event)?]));
         }
     };
-    let limit = match may_be_list {
-        true => EVENTS_BYTES,
-        false => api.node.max_payload_bytes(instance),
+    let body = match may_be_list {
+        true => read_within(body, EVENTS_BYTES).await?,
+        false => read_payload(body, api.node.max_payload_bytes(instance)).await?,
     };
-    let body = read_within(body, limit).await?;
     let events = match format {
         BodyFormat::Lines => lines(&body)?,
         BodyFormat::Payload => {

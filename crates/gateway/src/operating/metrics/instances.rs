@@ -5,7 +5,7 @@ use bellwether::status::{Counters, DropReason, InstanceInfo, LATENCY_BUCKETS_MS,
 
 use super::exposition::{Exposition, Metric, metrics};
 
-const TOTALS: [Metric<Counters>; 5] = metrics! {
+const TOTALS: [Metric<Counters>; 6] = metrics! {
     /// Messages accepted from local publishers.
     bellwether_messages_published_total: |counters| counters.published.value();
     /// Messages delivered to local subscriptions, counted once per subscription.
@@ -16,6 +16,8 @@ const TOTALS: [Metric<Counters>; 5] = metrics! {
     bellwether_messages_received_total: |counters| counters.received.value();
     /// Local subscriptions disconnected because they read too slowly.
     bellwether_subscriptions_disconnected_total: |counters| counters.disconnected.value();
+    /// Requests withheld from local subscriptions because they were late, or meant for other hosts.
+    bellwether_requests_withheld_total: |counters| counters.withheld_requests.value();
 };
 
 const SIZES: [Metric<InstanceInfo>; 8] = metrics! {

@@ -169,7 +169,11 @@ impl Need {
         }
         let is_crowded_out = self.is_large && used_by_large < parts_of(size, LEAST_LARGE_PARTS);
         let least = if is_crowded_out { RESERVE_PARTS } else { 0 };
-        let headroom = if self.is_replay { REPLAY_HEADROOM_BYTES.min(size / 4) } else { 0 };
+        let headroom = if self.is_replay {
+            REPLAY_HEADROOM_BYTES.min(size / 4)
+        } else {
+            0
+        };
         used < self.ceiling(size, self.overdraft.max(least)).min(2 * size - headroom)
     }
 
@@ -246,6 +250,14 @@ mod tests {
         let slow = pace(100_000, 5);
         assert!(passes((900_000, slow), (200_000, slow)));
         assert!(!Need::STRICT.fits(POOL, POOL, 0));
+    }
+
+    #[test]
+    fn replays_leave_room_for_what_the_last_of_them_reads() {
+        let almost_full = 2 * POOL - REPLAY_HEADROOM_BYTES;
+        assert!(Need::READ.fits(POOL, almost_full, 0));
+        assert!(!Need::READ.by(ReaderKind::Replay).fits(POOL, almost_full, 0));
+        assert!(Need::READ.by(ReaderKind::Replay).fits(POOL, almost_full - 1, 0));
     }
 
     #[test]

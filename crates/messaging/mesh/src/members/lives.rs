@@ -448,12 +448,38 @@ impl Mesh {
     /// were forgotten. A member without a notice is down until it is found: all nodes may have restarted before its notice was
     /// written. Whoever [watches the members](Self::watch_members) is notified of changes.
     pub fn lives(&self) -> Vec<MemberLife> {
-        self.lives_where(|_, _| true)
+        self.lives_where(self.unfound_silent_hosts(), |_, _| true)
+    }
+
+    /// The [lives](Self::lives), and as down the members that gossip names, but that this node has never reached. For lists, which must
+    /// not omit anybody; nothing may be decided about a member that others reach.
+    pub fn listed_lives(&self) -> Vec<MemberLife> {
+        self.lives_where(self.unfound_known_hosts(), |_, _| true)
+    }
+
+    /// Rows for the members that only the [listed lives](Self::listed_lives) have. None before the first join, when most are not found yet.
+    pub fn unreached_members(&self) -> Vec<Member> {
+        let mut hosts = self.unfound_known_hosts();
+        hosts.retain(|node, _| self.has_joined() && self.shared.roster.lock().is_running(node));
+        let members = self.shared.all_members().borrow().clone();
+        let without_row = hosts
+            .into_values()
+            .filter(|host| row_of(&members, &host.node).is_none());
+        let row = |host: KnownMember| Member {
+            node: host.node,
+            epoch: host.epoch,
+            address: host.address,
+            state: MemberState::Down,
+            inbound: false,
+            outbound: false,
+            version: String::new(),
+        };
+        without_row.map(row).collect()
     }
 
     /// The [lives](Self::lives) that are [witnessed](Standing::is_witnessed). For decisions that act on an absence.
     pub fn witnessed_lives(&self) -> Vec<MemberLife> {
-        self.lives_where(|standing, _| standing.is_witnessed)
+        self.lives_where(self.unfound_silent_hosts(), |standing, _| standing.is_witnessed)
     }
 
     /// The [lives](Self::lives) of the members that do not run: the witnessed ones, and after the first join all of this zone. Quick
@@ -464,7 +490,7 @@ impl Mesh {
         if !has_notices && !self.unfound_silent_hosts().values().any(is_missed) {
             return Vec::new();
         }
-        self.lives_where(|standing, host| {
+        self.lives_where(self.unfound_silent_hosts(), |standing, host| {
             !standing.life.runs() && (standing.is_witnessed || host.is_some_and(is_missed))
         })
     }
@@ -473,16 +499,24 @@ impl Mesh {
         host.zone.is_none() || host.zone.as_ref() == self.zone()
     }
 
-    /// The [unfound hosts](Self::unfound_hosts) that gossip does not name either.
-    fn unfound_silent_hosts(&self) -> BTreeMap<NodeId, KnownMember> {
+    /// The [unfound hosts](Self::unfound_hosts) that are surely members.
+    fn unfound_known_hosts(&self) -> BTreeMap<NodeId, KnownMember> {
         // What an ephemeral node remembers may be long out of date.
-        let mut hosts = self.unfound_hosts(|known| known.zone.is_none() && !self.shared.lives.own.is_ephemeral);
+        self.unfound_hosts(|known| known.zone.is_none() && !self.shared.lives.own.is_ephemeral)
+    }
+
+    /// The [unfound hosts](Self::unfound_known_hosts) that gossip does not name either.
+    fn unfound_silent_hosts(&self) -> BTreeMap<NodeId, KnownMember> {
+        let mut hosts = self.unfound_known_hosts();
         hosts.retain(|node, _| !self.shared.roster.lock().is_running(node));
         hosts
     }
 
-    fn lives_where(&self, is_wanted: impl Fn(&Standing<'_>, Option<&KnownMember>) -> bool) -> Vec<MemberLife> {
-        let mut hosts = self.unfound_silent_hosts();
+    fn lives_where(
+        &self,
+        mut hosts: BTreeMap<NodeId, KnownMember>,
+        is_wanted: impl Fn(&Standing<'_>, Option<&KnownMember>) -> bool,
+    ) -> Vec<MemberLife> {
         for host in hosts.values_mut().filter(|host| host.zone.is_none()) {
             host.zone = self.zone().cloned();
         }

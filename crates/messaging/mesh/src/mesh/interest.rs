@@ -82,16 +82,25 @@ impl Mesh {
     /// Whether a peer that is not down wants every message on a topic, or the interest of a live member is not known yet. Queue groups
     /// do not count; ask the broker about them.
     pub fn may_want(&self, instance: Instance, topic: &str) -> bool {
+        self.is_known_to_want(instance, topic) || !self.knows_all_patterns()
+    }
+
+    /// Whether a peer that is not down wants every message on a topic. Queue groups do not count.
+    pub fn is_known_to_want(&self, instance: Instance, topic: &str) -> bool {
         let sessions = self.shared.links.sessions();
-        // What other zones want is part of the interest of the members that pass it on.
+        let mut wanting = sessions.iter().filter(|session| session.wants_topic(instance, topic));
+        wanting.any(|session| !self.is_away(&session.peer.node))
+    }
+
+    /// Whether the interest of each live member has arrived. What other zones want is part of the interest of the members that pass it on.
+    pub fn knows_all_patterns(&self) -> bool {
+        let sessions = self.shared.links.sessions();
         let is_living = |member: &Member| !matches!(member.state, MemberState::Own | MemberState::Down);
         let is_known = |node: &NodeId| {
             let mut theirs = sessions.iter().filter(|session| session.peer.node == *node);
             theirs.any(|session| session.is_interest_known())
         };
-        let mut wanting = sessions.iter().filter(|session| session.wants_topic(instance, topic));
-        wanting.any(|session| !self.is_away(&session.peer.node))
-            || !self.shared.members_where(is_living).iter().all(is_known)
+        self.shared.members_where(is_living).iter().all(is_known)
     }
 
     /// Known nodes that have not confirmed to send everything that matches the patterns. Nodes that are down are left

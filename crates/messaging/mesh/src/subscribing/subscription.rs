@@ -17,7 +17,7 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bellwether_broker::{Answering, Broker, Delivery, Gap, Live, Position, Progress, SubscribeError};
+use bellwether_broker::{Answering, Broker, Delivery, Gap, Live, Position, Progress, SubscribeError, Withheld};
 use bellwether_message::{Envelope, Instance, OnDemand, Pattern, SharedDefault, Source, SubscriptionScope};
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
@@ -100,6 +100,10 @@ pub fn subscribe<'a>(
         let mut delivered = Delivered::from(from.delivered(instance));
         // Otherwise their ends would be reported before the first messages of the next epochs.
         reported_ends.iter().for_each(|(source, _)| delivered.forget(source));
+        let is_resumed = matches!(
+            from,
+            ReplayFrom::Resume(_) | ReplayFrom::Token(..) | ReplayFrom::After(_)
+        );
         let subscriber = Subscriber {
             patterns: patterns.clone(),
             selection: selection.clone(),
@@ -111,6 +115,7 @@ pub fn subscribe<'a>(
         let mut replaying = Subscription::replaying((instance, scope), patterns, inbox).selected_by(selection);
         let extras = &mut *replaying.extras;
         (extras.delivered, extras.absent, extras.wanted) = (delivered, absent, wanted);
+        extras.is_resumed = is_resumed;
         Ok(replaying)
     })
 }
@@ -132,6 +137,8 @@ pub struct Subscription {
     scope: SubscriptionScope,
     state: State,
     extras: OnDemand<Extras>,
+    /// Set for the subscriptions of programs.
+    guard: Option<Arc<dyn Withheld>>,
 }
 
 /// What only a subscription with a replay, a selection or an observer has.
@@ -148,6 +155,8 @@ struct Extras {
     /// The [search](MessageSelection::search) of the selection.
     wanted: Option<Arc<Wanted>>,
     observer: Option<Arc<dyn DeliveryObserver>>,
+    /// Whether its replay continues an earlier subscription. Any other replay is asked for to look at the past, and is not guarded.
+    is_resumed: bool,
 }
 
 impl SharedDefault for Extras {
@@ -195,6 +204,7 @@ impl From<bellwether_broker::Subscription> for Subscription {
             scope: subscription.scope(),
             state: State::Live(subscription),
             extras: OnDemand::default(),
+            guard: None,
         }
     }
 }
@@ -212,6 +222,7 @@ impl Subscription {
             scope,
             state: State::Replaying(inbox),
             extras,
+            guard: None,
         }
     }
 
@@ -223,6 +234,13 @@ impl Subscription {
             self.extras.selection = selection;
         }
         self
+    }
+
+    /// Leaves out the live and resumed messages that a guard withholds. It is asked once for each.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guarded_by(self, guard: Option<Arc<dyn Withheld>>) -> Self {
+        Self { guard, ..self }
     }
 
     /// Sets the observer that is notified of deliveries.
@@ -260,7 +278,13 @@ impl Subscription {
     ) -> Poll<bool> {
         let (before, is_plain) = (out.len(), self.is_plain());
         let polled = match &mut self.state {
-            State::Live(subscription) if is_plain => subscription.poll_many(context, max_bytes, out),
+            State::Live(subscription) if is_plain => loop {
+                let polled = subscription.poll_many(context, max_bytes, out);
+                remove_withheld(self.guard.as_deref(), out, before);
+                if polled != Poll::Ready(true) || out.len() > before {
+                    break polled;
+                }
+            },
             _ => self
                 .poll_selected(context)
                 .map(|next| next.map(|next| out.push_back(next)).is_some()),
@@ -386,7 +410,12 @@ impl Subscription {
         // function.
         let is_plain = self.is_plain();
         let polled = match &mut self.state {
-            State::Live(subscription) if is_plain => Pin::new(subscription).poll_next(context),
+            State::Live(subscription) if is_plain => loop {
+                let polled = Pin::new(&mut *subscription).poll_next(context);
+                if !matches!(&polled, Poll::Ready(Some(delivery)) if is_withheld(self.guard.as_deref(), delivery)) {
+                    break polled;
+                }
+            },
             _ => self.poll_selected(context),
         };
         if let Poll::Ready(Some(delivery)) = &polled {
@@ -407,6 +436,10 @@ impl Subscription {
             if let (Some(wanted), Some(delivery)) = (&self.extras.wanted, &delivery)
                 && !wanted.keeps(delivery, is_replayed)
             {
+                continue;
+            }
+            let guard = self.guard.as_deref().filter(|_| !is_replayed || self.extras.is_resumed);
+            if delivery.as_ref().is_some_and(|delivery| is_withheld(guard, delivery)) {
                 continue;
             }
             match (delivery, &self.extras.selection) {
@@ -512,6 +545,32 @@ impl Subscription {
             self.state = State::Replaying(replay);
         }
     }
+}
+
+/// Only a message with headers can be withheld, which saves most messages a dynamic call.
+#[inline]
+fn is_withheld(guard: Option<&dyn Withheld>, delivery: &Delivery) -> bool {
+    let Delivery::Message(message) = delivery else {
+        return false;
+    };
+    message.has_headers() && guard.is_some_and(|guard| guard.has(message))
+}
+
+/// Removes the withheld deliveries from the index `from` on.
+fn remove_withheld(guard: Option<&dyn Withheld>, deliveries: &mut VecDeque<Delivery>, from: usize) {
+    let mut kept = from;
+    for index in from..deliveries.len() {
+        if !deliveries
+            .get(index)
+            .is_some_and(|delivery| is_withheld(guard, delivery))
+        {
+            if kept != index {
+                deliveries.swap(kept, index);
+            }
+            kept += 1;
+        }
+    }
+    deliveries.truncate(kept);
 }
 
 impl Stream for Subscription {

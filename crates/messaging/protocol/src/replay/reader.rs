@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, Gap, GapCause};
+use bellwether_broker::{Broker, Delivery, Gap, GapCause};
 use bellwether_message::{Epoch, Instance, KeyRing, Opener, Source, StreamHeader};
 use bytes::Bytes;
 
@@ -54,11 +54,11 @@ impl ReplayReader {
         })
     }
 
-    /// Takes the next bytes of the stream, and appends their deliveries to `out`.
+    /// Takes the next bytes of the stream, and appends their deliveries to `out`. `broker` gets the times that the source tells.
     ///
     /// # Errors
     /// [`ReceiveError`]; messages from before the error are in `out`.
-    pub fn take(&mut self, chunk: Bytes, out: &mut VecDeque<Delivery>) -> Result<(), ReceiveError> {
+    pub fn take(&mut self, chunk: Bytes, broker: &Broker, out: &mut VecDeque<Delivery>) -> Result<(), ReceiveError> {
         let gap =
             |first, last, cause| Delivery::Gap(Gap::up_to(self.source.clone(), self.instance, first, last, cause));
         self.parser.push(chunk);
@@ -82,6 +82,7 @@ impl ReplayReader {
                         self.feed.on_gap(first, last)?;
                         out.push_back(gap(first, last, GapCause::Storage));
                     }
+                    Some(Mark::Time(time)) => broker.on_time_told(&self.source.node, self.instance, time.into()),
                     Some(Mark::Skipped { through }) => {
                         self.feed.on_skipped(through)?;
                         self.is_complete = true;

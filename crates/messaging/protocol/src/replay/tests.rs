@@ -96,7 +96,7 @@ fn received(broker: &Broker, keyring: &KeyRing, mut answer: ReplayWriter) -> (St
     while answer.fill(broker, &mut stream).unwrap() {}
     for piece in stream.chunks(7) {
         assert!(!reader.is_complete());
-        reader.take(Bytes::copy_from_slice(piece), &mut out).unwrap();
+        reader.take(Bytes::copy_from_slice(piece), broker, &mut out).unwrap();
     }
     assert!(reader.is_complete());
     (texts(&out), reader.seen())

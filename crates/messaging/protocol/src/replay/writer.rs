@@ -20,6 +20,8 @@ pub struct ReplayWriter {
     accounted_through: u64,
     /// Whether the requester knows [`Mark::Damaged`].
     knows_damage: bool,
+    /// Whether this node has written the feed, so that its clock has made the timestamps.
+    is_own: bool,
 }
 
 impl ReplayWriter {
@@ -76,6 +78,7 @@ impl ReplayWriter {
     fn with_cursor(broker: &Broker, cursor: ReplayCursor, knows_damage: bool) -> Self {
         let sealer = broker.sealer(cursor.instance);
         Self {
+            is_own: cursor.source().node == broker.source().node,
             accounted_through: cursor.next() - 1,
             sealer: match cursor.is_on_disk_only() {
                 true => Arc::new(sealer.for_source(cursor.source().clone())),
@@ -108,9 +111,16 @@ impl ReplayWriter {
     pub fn fill(&mut self, broker: &Broker, out: &mut BytesMut) -> Result<bool, FillError> {
         let (sealer, accounted_through, mut failed) = (&self.sealer, &mut self.accounted_through, None);
         let knows_damage = self.knows_damage;
+        let mut untold = self.is_own.then(|| broker.time_to_tell(self.cursor.instance));
         let more = self.cursor.read(broker, |delivery| {
             match delivery {
                 Delivery::Message(envelope) => {
+                    if let Some(time) = untold.take_if(|_| envelope.has_time_limit()) {
+                        match sealer.seal_mark(&Mark::Time(time.into())) {
+                            Ok(mark) => put_mark(&mark, out),
+                            Err(err) => failed = Some(err),
+                        }
+                    }
                     put_message(envelope.seq() - *accounted_through, &sealer.body_of(&envelope), out);
                     *accounted_through = envelope.seq();
                 }

@@ -435,6 +435,11 @@ impl<C: Carrier> Frames<C> {
                 (feed.header.key, feed.opening) = (KeyId(key), None);
                 return Ok(());
             }
+            FromSender::Time(number, time) => {
+                let origin = &self.feeds.get(&number).ok_or(OrderError)?.relayed.source.node;
+                context.broker.on_time_told(origin, self.instance, time.into());
+                return Ok(());
+            }
             FromSender::Live(feed, version, from) => (feed, Item::Live(version, from)),
             FromSender::Gap(feed, first, last, cause) => {
                 // A later version may know further causes.

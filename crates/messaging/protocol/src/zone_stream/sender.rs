@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use bellwether_broker::{Dropped, SubscribeError, Tap, Tapped};
-use bellwether_message::{Pattern, Sealer, Source};
+use bellwether_broker::{Broker, Dropped, SubscribeError, Tap, Tapped};
+use bellwether_message::{Instance, Pattern, Sealer, Source};
 use bytes::{Bytes, BytesMut};
 
 use super::{FromSender, Positions, ToSender, decode, put};
@@ -18,9 +18,16 @@ pub struct ZoneSender {
 }
 
 impl ZoneSender {
-    /// Appends the frames of items. `own` is this node's present sealer of the instance. Messages are sent as their
+    /// Appends the frames of items of a tap of `broker`. Messages are sent as their
     /// origin has signed them; they are signed again only if that was with another key, or the key is not known.
-    pub fn put(&mut self, items: impl IntoIterator<Item = Tapped>, own: &Sealer, out: &mut BytesMut) {
+    pub fn put(
+        &mut self,
+        items: impl IntoIterator<Item = Tapped>,
+        broker: &Broker,
+        instance: Instance,
+        out: &mut BytesMut,
+    ) {
+        let own = broker.sealer(instance);
         for item in items {
             match item {
                 Tapped::Live {
@@ -42,6 +49,11 @@ impl ZoneSender {
                     if let Some(key) = own.key().filter(|key| sealer.key() != Some(*key)) {
                         *sealer = own.for_source(Arc::clone(sealer.source()));
                         put(&FromSender::Key(feed as u32, key.0), out);
+                    }
+                    if envelope.has_time_limit()
+                        && let Some(time) = broker.time_told_after(&envelope)
+                    {
+                        put(&FromSender::Time(feed as u32, time.into()), out);
                     }
                     put_message(feed as u64, &sealer.body_of(&envelope), out);
                 }

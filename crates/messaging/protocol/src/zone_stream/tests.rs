@@ -46,7 +46,7 @@ impl Stream {
         self.reader.announce(to.broker, &mut out);
         self.patterns.take(out.split().freeze(), &self.tap).unwrap();
         let _ = self.tap.poll_take(&mut Context::from_waker(Waker::noop()), &mut items);
-        self.sender.put(items, &from.sealer(EVENTS), &mut out);
+        self.sender.put(items, from, EVENTS, &mut out);
         let bytes = out.len();
         self.reader.take(out.freeze(), to).unwrap();
         bytes

@@ -1,91 +1,80 @@
 //! `bellwether request --all`: expects one reply from each selected member.
 
-use std::collections::BTreeMap;
-
-use bellwether_client::bus::FAILED_EVENT;
+use bellwether_client::bus::{FAILED_EVENT, RollCall};
 use bellwether_client::{Client, Draft, Message, RequestError};
-use bellwether_message::views::member_list::MemberList;
+use bellwether_message::Hosts;
+use bellwether_message::views::roster::ListedMember;
 use tokio::time::Instant;
 
 use super::{Request, write_payload};
 use crate::failure::{Failure, print_stderr};
 use crate::output::{Format, Output, printable};
 
-/// A host that has not replied, or whose command has failed.
-struct Missing {
-    why: String,
-    is_awaited: bool,
-}
+/// The beginning of the versions whose nodes deliver every request.
+const WITHHOLDS_NOTHING: &str = "0.9.";
 
 impl Request {
-    pub(super) async fn ask_all(&self, client: &Client, request: Draft) -> Result<(), Failure> {
-        let list = self.tags.watch_members(client, &self.hosts).await?.next().await;
-        let list = list.map_err(anyhow::Error::new)?;
-        let mut missing = self.expected(&list);
-        let (expected, mut replied) = (missing.len(), Vec::new());
-        if expected == 0 {
+    pub(super) async fn ask_all(&self, client: &Client, mut request: Draft) -> Result<(), Failure> {
+        let hosts = self.tags.among(&self.hosts);
+        let list = client.watch_members(None, None).await?.next().await;
+        let Some(mut call) = RollCall::new(&hosts, &list.map_err(anyhow::Error::new)?) else {
             return Err(Failure::new("no member is selected").hint("`bellwether members` lists them, with their tags."));
-        }
-        let mut inbox = client.inbox().await?;
-        let asked = inbox.ask(self.instance, &request).await;
-        let (deadline, mut output) = (Instant::now() + self.timeout, Output::stdout());
-        match asked {
-            Err(err @ RequestError::NoResponders) => print_stderr(err),
-            Err(err) => return Err(err.into()),
-            Ok(asked) => {
-                while missing.values().any(|host| host.is_awaited) {
-                    let remaining = deadline.saturating_duration_since(Instant::now());
-                    let reply = match inbox.answer(&asked, remaining).await {
-                        Err(RequestError::TimedOut { .. }) => break,
-                        reply => reply?,
-                    };
-                    let host = reply.reporting_node.as_str();
-                    if replied.contains(&reply.reporting_node) || missing.remove(host).is_none() {
-                        continue;
-                    }
-                    replied.push(reply.reporting_node.clone());
-                    if reply.event == FAILED_EVENT {
-                        let (why, is_awaited) = (String::from_utf8_lossy(&reply.payload).into_owned(), false);
-                        missing.insert(host.to_owned(), Missing { why, is_awaited });
-                    }
-                    self.print_of_host(&mut output, &reply)?;
-                }
+        };
+        if let Some(terms) = call.terms(self.timeout) {
+            let too_many = |err| Failure::usage(err).hint("They name the selected hosts: select many hosts by --tag.");
+            terms.write(&mut request.headers).map_err(too_many)?;
+            if hosts != Hosts::all() {
+                watch_earlier_releases(client, &mut call).await?;
             }
+            self.collect(client, &request, &mut call).await?;
         }
-        for (host, Missing { why, .. }) in &missing {
+        for (host, why) in &call.unanswered {
             print_stderr(printable(&format!("{host}: {why}")));
         }
-        match missing.len() {
-            0 if list.cut_off && self.hosts.is_empty() => Err(Failure::new(
+        for host in &call.unselected {
+            print_stderr(format_args!("{host}: has answered, although it is not selected"));
+        }
+        if !call.unselected.is_empty() {
+            let hint = "A node of 0.9.0 delivers every request: upgrade it.";
+            return Err(Failure::new("the request has run on hosts that are not selected").hint(hint));
+        }
+        match call.unanswered.len() {
+            0 if call.may_lack_hosts => Err(Failure::new(
                 "this node is cut off or has not joined its mesh yet, and may not know all hosts",
             )),
             0 => Ok(()),
             failed => Err(Failure::new(format!(
-                "{} of {expected} hosts have answered",
-                expected - failed
+                "{} of {} hosts have answered",
+                call.expected - failed,
+                call.expected
             ))),
         }
     }
 
-    /// The hosts that should reply, by name. Nobody expects an ephemeral member back, unless it is named.
-    fn expected(&self, list: &MemberList) -> BTreeMap<String, Missing> {
-        let missing = |why: String, is_awaited| Missing { why, is_awaited };
-        let named = self.hosts.iter().map(|host| host.trim().to_owned());
-        let unknown = match self.tags.parameter() {
-            Some(_) => "not a member with these tags",
-            None => "not a member",
+    /// Sends the request, and prints each reply as it arrives.
+    async fn collect(&self, client: &Client, request: &Draft, call: &mut RollCall) -> Result<(), Failure> {
+        let mut inbox = client.inbox().await?;
+        let asked = match inbox.ask(self.instance, request).await {
+            Err(err @ RequestError::NoResponders) => {
+                print_stderr(err);
+                return Ok(());
+            }
+            asked => asked?,
         };
-        let mut expected = BTreeMap::from_iter(named.map(|host| (host, missing(unknown.to_owned(), false))));
-        for member in &list.members {
-            if !member.ephemeral || !self.hosts.is_empty() || self.tags.parameter().is_some() && member.runs() {
-                let why = match member.runs() {
-                    true => "no reply".to_owned(),
-                    false => member.state.to_string(),
-                };
-                expected.insert(member.node.to_string(), missing(why, member.runs()));
+        let deadline = Instant::now() + self.timeout;
+        let mut output = Output::stdout();
+        while call.is_waiting() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let reply = match inbox.answer(&asked, remaining).await {
+                Err(RequestError::TimedOut { .. }) => break,
+                reply => reply?,
+            };
+            let failure = (reply.event == FAILED_EVENT).then(|| String::from_utf8_lossy(&reply.payload).into_owned());
+            if call.on_reply(&reply.reporting_node, failure) {
+                self.print_of_host(&mut output, &reply)?;
             }
         }
-        expected
+        Ok(())
     }
 
     fn print_of_host(&self, output: &mut Output, reply: &Message) -> Result<(), Failure> {
@@ -104,4 +93,15 @@ impl Request {
         }
         output.flush()
     }
+}
+
+/// An unselected host that runs the request may be slower than the selected ones, and would go unnoticed.
+async fn watch_earlier_releases(client: &Client, call: &mut RollCall) -> Result<(), Failure> {
+    let members: Vec<ListedMember> = client.get("/v1/members").await?;
+    for ListedMember { member, .. } in members {
+        if member.is_up() && member.version.starts_with(WITHHOLDS_NOTHING) {
+            call.watch(&member.node);
+        }
+    }
+    Ok(())
 }

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_broker::Broker;
 use bellwether_message::{Epoch, Instance, NodeId, Source};
 use bellwether_protocol::copies::{ALL_EPOCHS, COPY_REQUEST, CopyRequest};
 use bellwether_protocol::feature::Feature;
@@ -179,6 +180,7 @@ pub(super) struct PeerAnswer {
     recv: RecvStream,
     reader: ReplayReader,
     turn: Turn,
+    broker: Broker,
 }
 
 impl PeerAnswer {
@@ -241,14 +243,19 @@ impl PeerAnswer {
         let keyring = shared.keyring.borrow().clone();
         let keys = (shared.cluster.as_str(), &*keyring);
         let reader = ReplayReader::begin(&header, start, keys, (source, Epoch(request.epoch)), instance)?;
-        Ok(Self { recv, reader, turn })
+        Ok(Self {
+            recv,
+            reader,
+            turn,
+            broker: shared.broker.for_node_itself(),
+        })
     }
 
     async fn read(&mut self) -> Result<Part, ReplayError> {
         let read = timeout(ANSWER_WITHIN, self.recv.read_chunk(usize::MAX, true)).await;
         let mut deliveries = VecDeque::new();
         match read.map_err(|_| ReplayError::Silent)? {
-            Ok(Some(chunk)) => self.reader.take(chunk.bytes, &mut deliveries)?,
+            Ok(Some(chunk)) => self.reader.take(chunk.bytes, &self.broker, &mut deliveries)?,
             Ok(None) => return Err(ReplayError::Silent),
             Err(err) => return Err(StreamError::Read(err).into()),
         }

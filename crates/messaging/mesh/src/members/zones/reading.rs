@@ -312,7 +312,7 @@ impl Reading {
             received
                 .iter()
                 .for_each(|received| received.add(instance, chunk.bytes.len()));
-            reader.take(chunk.bytes, &mut deliveries).ok()?;
+            reader.take(chunk.bytes, &shared.broker, &mut deliveries).ok()?;
             let part = (std::mem::take(&mut deliveries), reader.seen());
             parts.send((hole.clone(), Some(part))).await.ok()?;
         }

@@ -330,7 +330,7 @@ async fn send_feeds(
     let sending = async {
         let (mut sender, mut items, mut out) = (ZoneSender::default(), Vec::new(), BytesMut::new());
         while poll_fn(|context| tap.poll_take(context, &mut items)).await.is_ok() {
-            sender.put(items.drain(..), &shared.broker.sealer(instance), &mut out);
+            sender.put(items.drain(..), &shared.broker, instance, &mut out);
             let frames = out.split();
             let mut writing = pin!(pipe.writer.write_all(&frames));
             loop {
