@@ -25,6 +25,9 @@ use crate::query::Path;
 use crate::socket::CurrentSocket;
 use crate::token::Token;
 
+/// Time between two attempts of a stream that [waits for a token](Options::waiting_for_token).
+const TOKEN_PAUSE: Duration = Duration::from_secs(1);
+
 /// Pause between two connections that are only opened to notice when the node is gone.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// Up to this size, a node reads a body before it answers. It refuses a larger one unread and closes the connection,
@@ -298,7 +301,21 @@ impl Client {
     /// Sends a request whose answer is a stream, and takes its connection out of the pool.
     pub(crate) async fn open_stream(&self, request: Builder) -> Result<(Connection, Incoming), CallError> {
         let request = with_body(request, Bytes::new())?;
-        self.until_back(|| self.open_stream_once(request.clone())).await
+        let open = || self.until_back(|| self.open_stream_once(request.clone()));
+        let Some(report) = self.settings().options.report_token else {
+            return open().await;
+        };
+        match open().await {
+            Err(refusal) if self.may_resume_after(&refusal) && !refusal.may_heal() => report(Some(&refusal)),
+            opened => return opened,
+        }
+        loop {
+            tokio::time::sleep(TOKEN_PAUSE).await;
+            match open().await {
+                Err(err) if self.may_resume_after(&err) => {}
+                opened => return opened.inspect(|_| report(None)),
+            }
+        }
     }
 
     async fn open_stream_once(&self, request: Request<Full<Bytes>>) -> Result<(Connection, Incoming), CallError> {
@@ -337,7 +354,8 @@ impl Client {
 
     /// Whether a stream that the node has ended with this error is opened again: the node is stopping, or the token has
     /// expired and its file may have a new token.
-    pub(crate) fn may_resume_after(&self, err: &CallError) -> bool {
+    #[doc(hidden)]
+    pub fn may_resume_after(&self, err: &CallError) -> bool {
         err.may_heal() || (err.reason() == Some(UNAUTHENTICATED) && self.token_file().is_some())
     }
 

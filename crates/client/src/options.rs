@@ -39,6 +39,7 @@ pub struct Options {
     pub(crate) slows_down: bool,
     pub(crate) connections: usize,
     pub(crate) user_agent: Option<String>,
+    pub(crate) report_token: Option<fn(Option<&CallError>)>,
 }
 
 /// The settings of every connection of a client.
@@ -64,11 +65,20 @@ impl Default for Options {
             slows_down: false,
             connections: 8,
             user_agent: None,
+            report_token: None,
         }
     }
 }
 
 impl Options {
+    /// Lets streams wait until the token file has a token that the node accepts. `report` gets the first refusal, and `None` at the end
+    /// of the wait.
+    #[doc(hidden)]
+    pub fn waiting_for_token(mut self, report: fn(Option<&CallError>)) -> Self {
+        self.report_token = Some(report);
+        self
+    }
+
     /// Authenticates the program with a token. Default: no token, which makes the client anonymous.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(Token::Given(token.into()));

@@ -67,6 +67,15 @@ impl NodeOptions {
         block_on(async { command(self.connect().await?).await })
     }
 
+    /// Like [`with_client`](Self::with_client). A command that `is_lasting` [waits for its node](ConnectOptions::connect_lasting).
+    pub(crate) fn with_lasting_client<T>(
+        &self,
+        is_lasting: bool,
+        command: impl AsyncFnOnce(Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        block_on(async { command(self.node.connect_lasting(is_lasting).await?).await })
+    }
+
     /// A client with further options, which connects at its first request.
     pub(crate) fn client_with(&self, change: impl FnOnce(Options) -> Options) -> Result<Client, Failure> {
         self.node.client_with(change)

@@ -5,14 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bellwether_client::{Client, ConnectError, NodeAddress, Options};
+use bellwether_client::{CallError, Client, ConnectError, NodeAddress, Options};
+use bellwether_text::with_causes;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use crate::arguments::SHARED_OPTIONS_ORDER;
 use crate::arguments::values::variable;
 use crate::contexts::{ContextName, Contexts};
-use crate::failure::Failure;
+use crate::failure::{Failure, print_stderr};
+use crate::output::printable;
 use crate::settings::Settings;
 
 const NODE: &str = "BELLWETHER_NODE";
@@ -20,6 +22,8 @@ const TOKEN: &str = "BELLWETHER_TOKEN";
 const TOKEN_FILE: &str = "BELLWETHER_TOKEN_FILE";
 const CA: &str = "BELLWETHER_CA";
 const CONTEXT: &str = "BELLWETHER_CONTEXT";
+/// Time between two attempts to connect to a node that has not started yet.
+const CONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// By this name, a node recognises the command line, and serves it even when programs use up all connections.
 const USER_AGENT: &str = concat!("bellwether/", env!("CARGO_PKG_VERSION"));
 
@@ -97,6 +101,37 @@ impl ConnectOptions {
         Ok(self.target()?.connect().await?)
     }
 
+    /// Connects to the node. A command that `is_lasting` waits for a node that starts late, and its streams wait for a good token in
+    /// its file: a service manager would give it up after a few starts.
+    pub(crate) async fn connect_lasting(&self, is_lasting: bool) -> Result<Client, Failure> {
+        if !is_lasting {
+            return self.connect().await;
+        }
+        let target = self.target()?;
+        let mut has_waited = false;
+        loop {
+            match target
+                .options()
+                .waiting_for_token(report_token)
+                .connect(target.node())
+                .await
+            {
+                Err(ConnectError::Call { source }) if source.may_heal() => {
+                    if !std::mem::replace(&mut has_waited, true) {
+                        print_stderr(format_args!("{}; trying until it is there", with_causes(source)));
+                    }
+                    tokio::time::sleep(CONNECT_PAUSE).await;
+                }
+                connected => {
+                    if has_waited && connected.is_ok() {
+                        print_stderr("the node is there");
+                    }
+                    return Ok(connected?);
+                }
+            }
+        }
+    }
+
     /// A client that connects at its first request.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.client_with(|options| options)
@@ -152,6 +187,16 @@ impl ConnectOptions {
             Some(_) => Ok(target),
             None => Ok(target.or(default_context(environment(CONTEXT), contexts)?)),
         }
+    }
+}
+
+/// Says that the node refuses the token, or with `None` that it has accepted one again.
+fn report_token(refusal: Option<&CallError>) {
+    match refusal {
+        Some(refusal) => print_stderr(printable(&format!(
+            "{refusal}; waiting for a good token in the token file"
+        ))),
+        None => print_stderr("the node accepts the token"),
     }
 }
 

@@ -33,6 +33,8 @@ pub(crate) enum Failure {
     },
     /// The reader of standard output has closed it, as in `… | head -1`. A closed pipe ends normally: exit code 0.
     StdoutClosed,
+    /// Ctrl-C has ended the user's program. This one dies of SIGINT too, since only then does a shell end the calling script.
+    Interrupted,
     /// Standard output has the whole result already; only the exit code is left to report.
     Reported {
         /// The exit code, from 1 to 255.
@@ -69,6 +71,7 @@ impl Failure {
         match self {
             Self::Usage(error) | Self::Failed { error, .. } => error,
             Self::StdoutClosed => anyhow::Error::msg("standard output was closed"),
+            Self::Interrupted => anyhow::Error::msg("it was interrupted"),
             Self::Reported { code } => anyhow::anyhow!("it ended with exit code {code}"),
         }
     }
@@ -76,6 +79,10 @@ impl Failure {
     /// Prints the failure on stderr and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         match self {
+            Self::Interrupted => {
+                let _ = signal_hook::low_level::emulate_default_handler(signal_hook::consts::SIGINT);
+                ExitCode::from(FAILED)
+            }
             Self::Usage(error) => {
                 print_stderr(format_args!("error: {error:#}"));
                 ExitCode::from(USAGE)
@@ -184,6 +191,14 @@ pub(crate) fn end_with(code: u8) -> Result<(), Failure> {
     match code {
         0 => Ok(()),
         code => Err(Failure::Reported { code }),
+    }
+}
+
+/// Ends with the exit code of a user's program. One that succeeds after Ctrl-C has dealt with the key.
+pub(crate) fn end_after_interrupt(code: u8, was_interrupted: bool) -> Result<(), Failure> {
+    match code != 0 && was_interrupted {
+        true => Err(Failure::Interrupted),
+        false => end_with(code),
     }
 }
 

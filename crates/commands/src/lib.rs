@@ -18,6 +18,7 @@ mod message_line;
 mod output;
 mod own_rights;
 mod past;
+mod program;
 mod runtime;
 mod service_list;
 mod settings;
@@ -36,10 +37,14 @@ pub use self::version::Build;
 
 /// Runs the program with the arguments of this process.
 pub fn run(build: Build) -> ExitCode {
+    let arguments = Vec::from_iter(std::env::args_os());
+    if let Some(code) = program::serve_if_meant_to(&arguments) {
+        return code;
+    }
     build.set_current();
     // Dropped last, also if this thread panics.
     let _last_lines = stderr::LastLines;
-    let command = arguments::parse(std::env::args_os()).unwrap_or_else(|err| err.exit());
+    let command = arguments::parse(arguments).unwrap_or_else(|err| err.exit());
     match logging::start(command.default_log_filter()).and_then(|()| command.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

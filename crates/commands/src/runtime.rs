@@ -58,6 +58,7 @@ fn highest_limit(limit: Rlimit, set: impl Fn(Rlimit) -> rustix::io::Result<()>) 
 pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
+    was_interrupted: bool,
 }
 
 impl StopSignals {
@@ -66,13 +67,22 @@ impl StopSignals {
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: listen(SignalKind::terminate())?,
+            was_interrupted: false,
         })
+    }
+
+    /// Whether [`next`](Self::next) has returned SIGINT.
+    pub(crate) fn was_interrupted(&self) -> bool {
+        self.was_interrupted
     }
 
     /// Waits for the next signal and returns its name. Cancel safe.
     pub(crate) async fn next(&mut self) -> &'static str {
         tokio::select! {
-            _ = self.interrupt.recv() => "SIGINT",
+            _ = self.interrupt.recv() => {
+                self.was_interrupted = true;
+                "SIGINT"
+            }
             _ = self.terminate.recv() => "SIGTERM",
         }
     }

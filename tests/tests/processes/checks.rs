@@ -296,12 +296,12 @@ async fn a_check_in_a_container_is_killed_first_and_leaves_no_process() {
     a.run("services --run-checks hangs")
         .await
         .expect(1, &["hangs is unhealthy"]);
-    until("only the node and its guard are left", || {
+    until("only the first process, the node and its guard are left", || {
         let entries = fs::read_dir(format!("/proc/{}/root/proc", a.pid())).unwrap().flatten();
         entries
             .filter(|entry| entry.file_name().to_string_lossy().parse::<u32>().is_ok())
             .count()
-            == 2
+            == 3
     })
     .await;
 }

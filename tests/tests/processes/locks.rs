@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 
 use bellwether_tests::deadline::{eventually, soon};
-use bellwether_tests::program::{Finished, shell, signal, spawn};
+use bellwether_tests::program::{Finished, find_built, shell, signal, spawn};
 use bellwether_tests::{Lab, Process};
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Lines};
@@ -92,19 +93,13 @@ async fn no_process_of_the_command_outlives_its_lock() {
     let lab = Lab::default();
     let node = with_bucket(&lab).await;
     let start = async |name, script: &str| {
-        let mut child = spawn(&mut lock(
-            &node,
-            name,
-            &format!("trap '' TERM; sleep 600 & echo ready; {script}"),
-        ));
+        // `timeout` and `setsid` make process groups of their own, and `env -i` removes the mark.
+        let steps = "sleep 600 & (setsid sleep 600 &); env -i timeout 600 sh -c 'echo ready; exec sleep 600' &";
+        let mut child = spawn(&mut lock(&node, name, &format!("trap '' TERM; {steps} {script}")));
         let mut output = lines(child.stdout.take());
         assert_eq!(next(&mut output).await.unwrap(), "ready");
         (child, output)
     };
-    let (ended, mut output) = start("ended", "exit").await;
-    assert_eq!(next(&mut output).await, None);
-    Finished::from_child(ended).await.expect(0, &[]);
-
     let (killed, mut output) = start("killed", "wait").await;
     signal(&killed, Signal::KILL);
     assert_eq!(next(&mut output).await, None);
@@ -116,6 +111,40 @@ async fn no_process_of_the_command_outlives_its_lock() {
         .await
         .expect(1, &["the lock `robbed` is lost"]);
     assert_eq!(node.run("kv get locks robbed").await.stdout, "other\n");
+}
+
+#[tokio::test]
+async fn the_lock_is_held_until_the_last_process_of_its_group_has_ended() {
+    let lab = Lab::default();
+    let node = with_bucket(&lab).await;
+    let script = "(until [ -e go-on ]; do sleep 0.05; done; echo whole) & exit 0";
+    let mut holder = spawn(lock(&node, "dump", script).current_dir(lab.folder()));
+    let mut notices = lines(holder.stderr.take());
+    while !next(&mut notices).await.unwrap().contains("holding the lock for sh") {}
+    node.run("lock -w 0.1 dump -- true").await.expect(1, &["is held by"]);
+    let held = node.run("lock -w 100ms -E 75 dump -- true").await;
+    assert_eq!(held.code, Some(75));
+    let skipped = node.run("lock -n -E 0 dump -- echo ran").await;
+    assert_eq!((skipped.code, &*skipped.stdout, &*skipped.stderr), (Some(0), "", ""));
+    lab.write("go-on", "");
+    let ended = Finished::from_child(holder).await;
+    assert_eq!((ended.code, &*ended.stdout), (Some(0), "whole\n"));
+    node.run("lock -n -E 75 dump -- true").await.expect(0, &[]);
+}
+
+#[tokio::test]
+async fn our_own_commands_run_under_a_lock_and_an_interrupt_is_passed_to_the_caller() {
+    let lab = Lab::default();
+    let node = with_bucket(&lab).await;
+    let check = format!("{:?} config check", find_built("bellwether"));
+    Finished::of(&mut lock(&node, "job", &check)).await.expect(0, &[]);
+
+    let mut holder = spawn(&mut lock(&node, "job", "echo ready; exec sleep 600"));
+    assert_eq!(next(&mut lines(holder.stdout.take())).await.unwrap(), "ready");
+    signal(&holder, Signal::INT);
+    let exit = soon("its end", holder.wait()).await.unwrap();
+    assert_eq!(exit.signal(), Some(Signal::INT.as_raw()));
+    node.run("lock -n job -- true").await.expect(0, &[]);
 }
 
 #[tokio::test]

@@ -23,6 +23,11 @@ impl Running {
         Self { _child: child, lines }
     }
 
+    async fn next(&mut self) -> String {
+        let line = soon("a line", self.lines.next_line()).await;
+        line.unwrap().expect("the command still runs")
+    }
+
     /// Reads up to a line that begins with `text`, and returns the lines before it.
     async fn until(&mut self, text: &str) -> Vec<String> {
         let mut before = Vec::new();
@@ -123,6 +128,30 @@ async fn a_failed_run_is_repeated_and_changes_during_a_run_give_one_more() {
     let expected = [json!({}), json!({"role": "$(touch injected); x"})];
     assert_eq!(Vec::from_iter(lists.lines().map(tags)), expected);
     assert!(!lab.folder().join("injected").exists());
+}
+
+#[tokio::test]
+async fn a_watcher_waits_for_its_node_and_for_a_good_token() {
+    let lab = Lab::default();
+    let config = lab.write("a.toml", "[access]");
+    let mut a = lab.node("a").config(&config).start().await;
+    let token = a.run("token new --name watcher --look").await.stdout;
+    lab.write("token", "expired");
+    let mut watch = Running::start(&lab, &a, "members --watch --token-file token");
+    assert!(
+        watch
+            .next()
+            .await
+            .ends_with("waiting for a good token in the token file")
+    );
+    lab.write("token", &token);
+    assert_eq!(watch.until("listed a alive").await[0], "the node accepts the token");
+
+    a.kill().await;
+    let mut early = Running::start(&lab, &a, "members --watch --token-file token");
+    assert!(early.next().await.ends_with("trying until it is there"));
+    let _a = lab.node("a").config(&config).http(a.http()).start().await;
+    assert_eq!(early.until("listed a alive").await[0], "the node is there");
 }
 
 #[tokio::test]

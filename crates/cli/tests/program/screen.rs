@@ -334,3 +334,29 @@ fn json_on_a_terminal_has_no_column_titles() {
         assert!(json.contains("hello") && !json.contains("TIME"), "{command}: {json}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_command_under_a_lock_has_the_terminal_and_ctrl_c_ends_the_calling_script() {
+    let node = RunningNode::start();
+    node.run(&words("kv create locks")).output();
+    let program = bellwether(&[]).get_program().to_owned();
+    let lock = format!("{program:?} --node {} lock deploy -- sh -c", node.url);
+    let script = format!(
+        "set -m; {lock} 'read word </dev/tty' & wait; set +m
+        {lock} 'echo word?; read word </dev/tty; echo got $word; exec sleep 600'
+        exit 3"
+    );
+    let mut terminal = Terminal::run(Command::new("setsid").args(["--ctty", "bash", "-c", &script]));
+    terminal.wait_for("it asks at the terminal");
+    terminal.wait_for("word?");
+    terminal.press("sesame\n");
+    terminal.wait_for("got sesame");
+    terminal.press("\x03");
+    let exit = terminal.child.wait().unwrap();
+    assert_eq!(
+        std::os::unix::process::ExitStatusExt::signal(&exit),
+        Some(Signal::INT.as_raw())
+    );
+    assert_eq!(node.run(&words("lock -n deploy -- true")).code, Some(0));
+}

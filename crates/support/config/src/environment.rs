@@ -22,9 +22,10 @@ use super::secrets::SecretSource;
 const PREFIX: &str = "BELLWETHER_";
 
 /// Variables without their [`PREFIX`] that the program uses: the file to read, the options with which it connects to a
-/// node, and what `bellwether reply` and `bellwether work` pass to their commands.
+/// node, and what `bellwether reply`, `bellwether work` and `bellwether lock` pass to their commands.
 const VARIABLES_OF_PROGRAM: &str = "CONFIG NODE TOKEN TOKEN_FILE CA CONTEXT ID INSTANCE TOPIC EVENT CONTENT_TYPE \
-                                    ORIGINATING_NODE REPORTING_NODE CORRELATION_ID REPLY_TO GROUP JOB DELIVERY";
+                                    ORIGINATING_NODE REPORTING_NODE CORRELATION_ID REPLY_TO GROUP JOB DELIVERY \
+                                    LOCK_REVISION";
 /// Beginning of the variables in which `bellwether work` passes the headers of a message.
 const HEADER_PREFIX: &str = "HEADER_";
 

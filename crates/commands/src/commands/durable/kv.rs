@@ -241,7 +241,7 @@ impl Kv {
     }
 
     fn watch(&self, bucket: &str, count: Option<u64>) -> Result<(), Failure> {
-        self.node.with_client(async |client| {
+        self.node.with_lasting_client(count.is_none(), async |client| {
             let mut changes = match client.bucket(bucket).watch().await {
                 // That error names the stream. One for the list of keys names the bucket, and needs the same right.
                 Err(err) if err.reason() != Some("denied") => {

@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep};
 
 use self::command::LockedCommand;
 use self::lease::{ANSWER_WITHIN, BUCKET, Claim, Lease, PAUSE};
-use crate::commands::messaging::message_command::Guard;
 use crate::connect::ConnectOptions;
 use crate::duration;
-use crate::failure::{Failure, print_stderr, print_warnings};
+use crate::failure::{Failure, end_with, print_stderr, print_warnings};
 use crate::output::printable;
+use crate::program::Guard;
 use crate::runtime::block_on;
 use crate::settings::Settings;
 
@@ -34,6 +34,12 @@ pub(crate) struct Lock {
     /// If the lock is held, exit with 1 instead of waiting
     #[arg(short, long)]
     nonblock: bool,
+    /// Wait at most this long for the lock, such as `30s`, and then exit with 1
+    #[arg(short, long, value_name = "TIME", value_parser = wait_limit, conflicts_with_all = ["nonblock", "at_least"])]
+    wait: Option<Duration>,
+    /// Exit with this code in place of 1 if the lock is held
+    #[arg(short = 'E', long, value_name = "CODE", conflicts_with = "at_least")]
+    conflict_exit_code: Option<u8>,
     /// Keep the lock for this long, such as `1m`, even if the command ends sooner. If the lock is held, exit with 0
     #[arg(long, value_name = "TIME", value_parser = duration::parse, conflicts_with = "nonblock")]
     at_least: Option<Duration>,
@@ -62,34 +68,48 @@ impl Lock {
                 }
             };
             // Nothing is printed while the command runs: a full pipe would block the renewals, and the command's end.
-            let ended = tokio::select! {
+            let (why, is_lost) = tokio::select! {
                 biased;
-                ended = command.wait() => Ok(ended),
-                why = lease.keep() => Err(why),
+                ended = command.wait() => match ended {
+                    Ok(ended) => {
+                        lease.release(lease.still_wanted()).await;
+                        return ended;
+                    }
+                    Err(why) => (why, false),
+                },
+                why = lease.keep() => {
+                    (why.context(format!("the command was ended, since the lock `{}` is lost", self.name)), true)
+                }
             };
             command.end(lease.safe_until()).await;
-            let ended = ended.map_err(|why| {
-                let words = format!("the command was ended, since the lock `{}` is lost", self.name);
-                why.context(words)
-            })?;
-            lease.release(lease.still_wanted()).await;
-            ended
+            if !is_lost {
+                lease.release(lease.still_wanted()).await;
+            }
+            Err(why.into())
         })
     }
 
     /// Takes the lock. False if another host has run the command, or is running it, and that is enough.
     async fn take(&self, lease: &mut Lease) -> Result<bool, Failure> {
-        let (name, waits) = (&self.name, !self.nonblock && self.at_least.is_none());
+        let name = &self.name;
         let (mut printed, began) = (String::new(), Instant::now());
         let mut may_have_taken = false;
         loop {
-            let reason = match lease.take().await {
+            let claim = lease.take().await;
+            let has_time = self.wait.is_none_or(|limit| began.elapsed() < limit);
+            let waits = !self.nonblock && self.at_least.is_none() && has_time;
+            let reason = match claim {
                 Ok(Claim::Held) => return Ok(true),
                 Ok(Claim::Free) => continue,
                 Ok(Claim::HeldBy(_)) if self.at_least.is_some() => return Ok(false),
                 Ok(Claim::HeldBy(holder)) if waits => format!("it is held by {holder}"),
                 Ok(Claim::HeldBy(holder)) => {
-                    return Err(Failure::new(format!("the lock `{name}` is held by {holder}")));
+                    let words = format!("the lock `{name}` is held by {holder}");
+                    let Some(code) = self.conflict_exit_code else {
+                        return Err(Failure::new(words));
+                    };
+                    // The caller expects this, and cron mails all output.
+                    return end_with(code).map(|()| false);
                 }
                 Err(err) => {
                     // If the write has had its effect, the other hosts leave the command to this host.
@@ -108,6 +128,15 @@ impl Lock {
             sleep(PAUSE).await;
         }
     }
+}
+
+/// A duration, or seconds without a unit, as `flock` takes them.
+fn wait_limit(text: &str) -> Result<Duration, String> {
+    let seconds = text
+        .parse()
+        .ok()
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    seconds.map_or_else(|| duration::parse(text), Ok)
 }
 
 fn key(text: &str) -> Result<String, String> {

@@ -94,7 +94,8 @@ impl Work {
         let topics = pairs(&self.topics).map_err(arguments::error)?;
         print_warnings(topics.iter().filter_map(|(_, pattern)| pattern.wildcard_warning()));
         let source = Arc::new(JobSource::new(self.count, self.idle));
-        self.node.with_client(async |client| {
+        let is_lasting = self.count.is_none() && self.idle.is_none();
+        self.node.with_lasting_client(is_lasting, async |client| {
             let open = async |client: &Client| {
                 let work = client.work(self.group.as_str()).topics(topics.clone());
                 work.open().await.map_err(|err| unknown_group(err, &self.group, "work"))

@@ -21,13 +21,13 @@ use tokio::time::sleep;
 use self::command::Failed;
 use crate::arguments::values::in_queue;
 use crate::ask::NodeOptions;
-use crate::commands::messaging::message_command::Guard;
 use crate::commands::messaging::subscribe::notice::{gap_text, subscribed_text};
 use crate::duration;
 use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::input::{self, Input};
 use crate::message_line;
 use crate::output::printable;
+use crate::program::Guard;
 
 /// Event tag of the replies.
 const EVENT: &str = "reply";
@@ -88,7 +88,7 @@ impl Reply {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let pattern = in_queue(self.pattern.clone(), self.queue.as_deref())?;
         let source = Arc::new(self.source()?);
-        self.node.with_client(async |client| {
+        self.node.with_lasting_client(self.count.is_none(), async |client| {
             let mut requests = client.subscribe([(self.instance, pattern)]).open().await?;
             let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
             let mut responder = Responder {

@@ -53,7 +53,8 @@ impl Subscribe {
     pub(crate) fn run(mut self) -> Result<(), Failure> {
         let (format, _) = self.print.format_and_theme()?;
         block_on(async {
-            let client = self.node.connect().await?;
+            let is_lasting = self.reconnect && self.count.is_none() && self.until.is_none();
+            let client = self.node.connect_lasting(is_lasting).await?;
             if self.skips_closed_instances {
                 self.skip_closed_instances(&client).await;
             }

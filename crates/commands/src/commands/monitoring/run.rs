@@ -1,7 +1,5 @@
 //! `bellwether run`: runs a scheduled job, and reports its result as the health of a service.
 
-mod errors;
-
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -16,11 +14,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use crate::connect::ConnectOptions;
-use crate::failure::{Failure, code_of_exit, code_of_start, end_with, print_stderr, print_warnings};
+use crate::failure::{Failure, code_of_exit, code_of_start, end_after_interrupt, print_stderr, print_warnings};
 use crate::output::printable;
+use crate::program::errors::{self, Errors};
 use crate::runtime::{StopSignals, block_on};
 use crate::settings::Settings;
 
@@ -92,7 +90,7 @@ impl Run {
             };
             let failure = reported.err().map(Failure::into_error);
             print_warnings(failure.map(|err| format!("the result of {} is not reported: {err:#}", self.name)));
-            end_with(code)
+            end_after_interrupt(code, signals.was_interrupted())
         })
     }
 
@@ -105,8 +103,7 @@ impl Run {
             Stdio::inherit()
         };
         let mut child = job.args(&self.command[1..]).stderr(stderr).spawn()?;
-        let (pipe, ended) = (child.stderr.take(), CancellationToken::new());
-        let passing = pipe.map(|pipe| tokio::spawn(errors::pass_on(pipe, ended.clone())));
+        let errors = Errors::pass_on(child.stderr.take());
         let exit = loop {
             let signal = tokio::select! {
                 // The signal that has ended the job must not also cut its last lines off.
@@ -122,10 +119,9 @@ impl Run {
                 let _ = kill_process(pid, Signal::TERM);
             }
         };
-        ended.cancel();
-        if let Some((passing, lines)) = passing.zip(lines) {
+        if let Some(lines) = lines {
             tokio::select! {
-                last = passing => *lines = last.unwrap_or_default(),
+                last = errors.last_lines() => *lines = last,
                 _ = signals.next() => {}
             }
         }

@@ -64,7 +64,7 @@ impl Services {
         if self.run_checks {
             return self.run_checks();
         }
-        self.node.with_client(async |client| {
+        self.node.with_lasting_client(self.watch, async |client| {
             if self.forget {
                 return self.forget(&client).await;
             }
@@ -165,7 +165,7 @@ impl Services {
         print_stderr("watching; the list is printed again whenever a status changes");
         loop {
             match self.node.send(client, Method::Get, &self.path(), "").await {
-                Err(err) if err.may_heal() => {
+                Err(err) if client.may_resume_after(&err) => {
                     if !std::mem::replace(&mut is_lost, true) {
                         print_stderr(format_args!("{err}; trying until it is back"));
                     }

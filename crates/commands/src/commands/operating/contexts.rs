@@ -158,7 +158,9 @@ fn validate(contexts: &Contexts, name: Option<ContextName>, connect: bool) -> Re
     for name in &names {
         match check(contexts, name, connect) {
             Ok(()) => output::print(format!("{name}: ok"))?,
-            Err(ended @ (Failure::StdoutClosed | Failure::Reported { .. })) => return Err(ended),
+            Err(ended @ (Failure::StdoutClosed | Failure::Interrupted | Failure::Reported { .. })) => {
+                return Err(ended);
+            }
             Err(Failure::Failed { error, .. } | Failure::Usage(error)) => {
                 invalid += 1;
                 output::print(format!("{name}: {}", output::printable(&format!("{error:#}"))))?;

@@ -71,7 +71,7 @@ pub(crate) struct Members {
 
 impl Members {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        self.node.with_client(async |client| {
+        self.node.with_lasting_client(self.watch, async |client| {
             if self.watch {
                 let lists = self.tags.watch_members(&client, &self.names).await?;
                 return member_watch::run(

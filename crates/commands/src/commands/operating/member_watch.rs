@@ -11,9 +11,9 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::commands::messaging::message_command::{Guard, wait_with_input};
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
+use crate::program::Guard;
 use crate::service_list::{tags_text, warn_of_unmatched};
 
 /// Changes within this time after the first give one run. The node looks for changes every 400 ms.
@@ -128,7 +128,7 @@ async fn keep_running(guard: &Guard, command: &str, mut trusted: watch::Receiver
 async fn run_once(guard: &Guard, command: &str, members: &Trusted) -> anyhow::Result<()> {
     let input = serde_json::to_string(members)? + "\n";
     let mut running = guard.run(Command::new("/bin/sh").args(["-c", command]).stdin(Stdio::piped()))?;
-    let status = wait_with_input(&mut running.child, input.as_bytes()).await?;
+    let status = running.wait_with_input(input.as_bytes()).await?;
     anyhow::ensure!(status.success(), "the command failed: {status}");
     Ok(())
 }

@@ -16,9 +16,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::NAMES;
 use super::story::KILLED;
-use crate::commands::messaging::message_command::{Guard, Running};
 use crate::commands::operating::secret;
 use crate::failure::Failure;
+use crate::program::{Guard, Running};
 
 /// Time limit for a node to start, and for all to find each other.
 const START_WITHIN: Duration = Duration::from_secs(20);
@@ -97,8 +97,7 @@ impl Nodes {
             nats: tcp(NATS_PORT)?,
             database: Database::start()?,
             secret: secret::random()?.as_str().to_owned(),
-            // A container image may have no shell. There, all processes end together anyway.
-            guard: Guard::start().unwrap_or_default(),
+            guard: Guard::start()?,
             data: TempDir::with_prefix("bellwether-demo-").context("cannot create a temporary directory")?,
         })
     }

@@ -63,7 +63,7 @@ impl Checks {
             node: node.clone(),
             running: BTreeMap::new(),
             tls: Arc::new(TlsClient::new(None).without_resumption()),
-            processes: Arc::new(Processes::start()),
+            processes: Arc::default(),
         };
         this.configure(checks);
         this

@@ -11,7 +11,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::Finding;
-use super::processes::Processes;
+use super::processes::{Processes, end};
 
 /// A command that writes more than this to standard output or error is killed, and has failed.
 const MAX_WRITTEN_BYTES: u64 = 64 * 1024;
@@ -35,8 +35,7 @@ pub(super) async fn execute(processes: &Processes, program: &str, arguments: &[S
     ] {
         command.env_remove(name);
     }
-    let mut run = processes.run(&mut command).with_context(|| format!("`{program}`"))?;
-    let running = &mut run.running;
+    let mut running = processes.run(&mut command).with_context(|| format!("`{program}`"))?;
     let pipes = (running.child.stdout.take(), running.child.stderr.take());
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let exit = {
@@ -44,15 +43,15 @@ pub(super) async fn execute(processes: &Processes, program: &str, arguments: &[S
         tokio::select! {
             read = &mut reading => {
                 read?;
-                running.child.wait().await?
+                running.wait().await?
             }
-            exit = running.child.wait() => {
+            exit = running.wait() => {
                 timeout(OUTPUT_WITHIN, reading).await.ok().transpose()?;
                 exit?
             }
         }
     };
-    run.end(exit);
+    end(running, exit);
     let (status, ending) = match (exit.code(), exit.signal()) {
         (Some(0), _) => (ServiceStatus::Healthy, "exit code 0".to_owned()),
         (Some(1), _) => (ServiceStatus::Degraded, "exit code 1".to_owned()),

@@ -1,18 +1,18 @@
-//! Passes the standard error of a job on unchanged, and keeps its last lines.
+//! Passes the standard error of a program on unchanged, and keeps its last lines.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::pin::pin;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::ChildStderr;
+use tokio::process::{ChildStderr, Command};
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The end of the output that is kept. Earlier bytes and lines are only passed on.
 const KEPT_BYTES: usize = 8 * 1024;
@@ -24,7 +24,7 @@ const LINGER: Duration = Duration::from_millis(250);
 
 /// Whether the job's standard error may become a pipe. A pipe would take a terminal away from the job, and would change the order
 /// of the lines in a file that has both outputs.
-pub(super) fn may_be_read() -> bool {
+pub(crate) fn may_be_read() -> bool {
     let regular_file = |output: BorrowedFd<'_>| {
         let file = File::from(output.try_clone_to_owned().ok()?).metadata().ok()?;
         file.is_file().then(|| (file.dev(), file.ino()))
@@ -33,9 +33,35 @@ pub(super) fn may_be_read() -> bool {
     !io::stderr().is_terminal() && (file.is_none() || file != regular_file(io::stdout().as_fd()))
 }
 
+/// The standard error of a program, while it is passed on. Drop it when the program has ended.
+pub(crate) struct Errors {
+    passing: Option<JoinHandle<Vec<String>>>,
+    running: DropGuard,
+}
+
+impl Errors {
+    /// Without a pipe, there are no lines.
+    pub(crate) fn pass_on(pipe: Option<ChildStderr>) -> Self {
+        let ended = CancellationToken::new();
+        Self {
+            passing: pipe.map(|pipe| tokio::spawn(pass_on(pipe, ended.clone()))),
+            running: ended.drop_guard(),
+        }
+    }
+
+    /// The last lines of a program that has ended, without blank ones.
+    pub(crate) async fn last_lines(self) -> Vec<String> {
+        drop(self.running);
+        match self.passing {
+            Some(passing) => passing.await.unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+}
+
 /// Returns the last lines when the pipe is closed, or soon after the job has `ended`.
-pub(super) async fn pass_on(mut pipe: ChildStderr, ended: CancellationToken) -> Vec<String> {
-    let (mut stderr, mut buffer, mut kept) = (tokio::io::stderr(), vec![0; READ_BYTES], Vec::new());
+async fn pass_on(mut pipe: ChildStderr, ended: CancellationToken) -> Vec<String> {
+    let (mut stderr, mut buffer, mut kept) = (tokio::io::stderr(), Vec::with_capacity(READ_BYTES), Vec::new());
     let mut overdue = pin!(async {
         ended.cancelled().await;
         sleep(LINGER).await;
@@ -44,16 +70,17 @@ pub(super) async fn pass_on(mut pipe: ChildStderr, ended: CancellationToken) -> 
         let read = tokio::select! {
             biased;
             () = &mut overdue => break,
-            read = pipe.read(&mut buffer) => read,
+            read = pipe.read_buf(&mut buffer) => read,
         };
-        let Ok(count @ 1..) = read else {
+        let Ok(1..) = read else {
             return last_lines(&kept);
         };
-        kept.extend_from_slice(&buffer[..count]);
+        kept.extend_from_slice(&buffer);
         kept.drain(..kept.len().saturating_sub(KEPT_BYTES));
         // The job goes on even if nobody takes its output.
-        let _ = stderr.write_all(&buffer[..count]).await;
+        let _ = stderr.write_all(&buffer).await;
         let _ = stderr.flush().await;
+        buffer.clear();
     }
     if let Ok(pipe) = pipe.into_owned_fd() {
         // The second name is for a crontab whose `PATH` lacks it.
