@@ -13,6 +13,7 @@ mod facts;
 mod failure;
 mod input;
 mod key_socket;
+mod lock_notes;
 mod logging;
 mod message_line;
 mod output;

@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 
-use bellwether_tests::deadline::{eventually, soon};
+use bellwether_tests::deadline::{eventually, patiently, soon};
 use bellwether_tests::program::{Finished, find_built, shell, signal, spawn};
-use bellwether_tests::{Lab, Process};
+use bellwether_tests::{Lab, Process, wait_until_linked};
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Lines};
 use tokio::process::{Child, Command};
@@ -188,9 +188,48 @@ fn start_recipe(lab: &Lab, nodes: &[Process], after: &str, program: &str, script
 }
 
 #[tokio::test]
+async fn a_job_under_a_lock_has_the_health_of_its_last_run_also_at_a_host_that_was_off() {
+    let lab = Lab::default();
+    let config = lab.write("job.toml", "[checks.backup]\nevery_ms = '24h'");
+    let declaring = |name| lab.node(name).config(&config).with_integration();
+    let a = declaring("a").start().await;
+    let mut b = declaring("b").seed(a.mesh()).start().await;
+    wait_until_linked(&[&a, &b]).await;
+    a.run("kv create locks").await.expect(0, &[]);
+    let program = find_built("bellwether");
+    let night = async |node: &Process, job: &str| {
+        let mut run = node.command(&format!(
+            "run backup -- {} lock --at-least 1h backup -- {job}",
+            program.display()
+        ));
+        Finished::of(run.env("BELLWETHER_NODE", node.url()).env("PATH", "/usr/bin:/bin")).await
+    };
+    let shows = async |health: &str, has_alert: bool| {
+        patiently(health, async || {
+            let is_alerted = a.run("alerts").await.stdout.contains("service_health_failure:backup");
+            a.run("services").await.stdout.contains(health) && is_alerted == has_alert
+        })
+        .await;
+    };
+    night(&b, "false").await.expect(1, &[]);
+    shows("2 unhealthy", true).await;
+    night(&b, "true")
+        .await
+        .expect(1, &["skipped", "whose command has failed"]);
+    assert!(b.run("services").await.stdout.contains("2 unhealthy"));
+
+    b.terminate().await;
+    a.run("kv unset locks backup").await.expect(0, &[]);
+    night(&a, "true").await.expect(0, &[]);
+    let _b = declaring("b").seed(a.mesh()).start().await;
+    shows("2 healthy", false).await;
+}
+
+#[tokio::test]
 async fn the_recipes_run_a_job_once_and_a_daemon_on_one_host_after_the_other() {
     let lab = Lab::default();
-    let nodes = lab.three_with(|node| node.with_integration()).await;
+    let config = lab.write("job.toml", "[checks.backup]\nevery_ms = '24h'");
+    let nodes = lab.three_with(|node| node.config(&config).with_integration()).await;
     nodes[0].run("kv create locks").await.expect(0, &[]);
     for node in &nodes {
         eventually("the bucket has failover", async || {
@@ -204,7 +243,7 @@ async fn the_recipes_run_a_job_once_and_a_daemon_on_one_host_after_the_other() {
         assert_eq!((job.code, &*job.stderr), (Some(0), ""));
     }
     assert_eq!(runs().lines().count(), 1);
-    eventually("each host has reported the job", async || {
+    eventually("the run counts for each host", async || {
         nodes[0].run("services").await.stdout.contains("3 healthy")
     })
     .await;

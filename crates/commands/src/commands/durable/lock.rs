@@ -4,6 +4,7 @@ mod command;
 mod lease;
 
 use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use bellwether::streams::Bucket;
@@ -13,10 +14,11 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use self::command::LockedCommand;
-use self::lease::{ANSWER_WITHIN, BUCKET, Claim, Lease, PAUSE};
+use self::lease::{ANSWER_WITHIN, BUCKET, Claim, FAILED, Lease, PAUSE};
 use crate::connect::ConnectOptions;
 use crate::duration;
 use crate::failure::{Failure, end_with, print_stderr, print_warnings};
+use crate::lock_notes::Note;
 use crate::output::printable;
 use crate::program::Guard;
 use crate::runtime::block_on;
@@ -40,7 +42,8 @@ pub(crate) struct Lock {
     /// Exit with this code in place of 1 if the lock is held
     #[arg(short = 'E', long, value_name = "CODE", conflicts_with = "at_least")]
     conflict_exit_code: Option<u8>,
-    /// Keep the lock for this long, such as `1m`, even if the command ends sooner. If the lock is held, exit with 0
+    /// Keep the lock for this long, such as `1m`, even if the command ends sooner. If the lock is held, exit with 0,
+    /// or with 1 if the command has failed under it
     #[arg(long, value_name = "TIME", value_parser = duration::parse, conflicts_with = "nonblock")]
     at_least: Option<Duration>,
     #[command(flatten)]
@@ -50,16 +53,15 @@ pub(crate) struct Lock {
 impl Lock {
     pub(crate) fn run(self) -> Result<(), Failure> {
         block_on(async {
-            // A crontab has no variables that name the node.
-            let node = self.node.clone().or_node_of(&Settings::default());
-            let client = node.client_with(|options| options.answer_timeout(ANSWER_WITHIN))?;
-            client.reach().await?;
-            let (guard, warning) = (Guard::start()?, without_failover(&client).await);
-            let mut lease = Lease::new(&client, &self.name, self.at_least.unwrap_or_default());
-            if !self.take(&mut lease).await? {
-                return Ok(());
-            }
-            print_warnings(warning);
+            let (guard, mut lease) = match self.prepare().await {
+                Ok(Some(held)) => held,
+                not_held => {
+                    let has_failed = not_held.is_err();
+                    Note::NotRun { has_failed }.write();
+                    return not_held.map(drop);
+                }
+            };
+            self.note_of_run(&lease).write();
             let mut command = match LockedCommand::start(&guard, &self.command, lease.revision()) {
                 Ok(command) => command,
                 Err(failure) => {
@@ -72,6 +74,9 @@ impl Lock {
                 biased;
                 ended = command.wait() => match ended {
                     Ok(ended) => {
+                        if ended.is_err() {
+                            lease.note_failure();
+                        }
                         lease.release(lease.still_wanted()).await;
                         return ended;
                     }
@@ -83,10 +88,38 @@ impl Lock {
             };
             command.end(lease.safe_until()).await;
             if !is_lost {
+                lease.note_failure();
                 lease.release(lease.still_wanted()).await;
             }
             Err(why.into())
         })
+    }
+
+    /// Connects, and [takes](Self::take) the lock. `None` if the command is skipped.
+    async fn prepare(&self) -> Result<Option<(Guard, Lease)>, Failure> {
+        // A crontab has no variables that name the node.
+        let node = self.node.clone().or_node_of(&Settings::default());
+        let client = node.client_with(|options| options.answer_timeout(ANSWER_WITHIN))?;
+        client.reach().await?;
+        let guard = Guard::start()?;
+        let warning = without_failover(&client).await;
+        let mut lease = Lease::new(&client, &self.name, self.at_least.unwrap_or_default());
+        if !self.take(&mut lease).await? {
+            return Ok(None);
+        }
+        print_warnings(warning);
+        Ok(Some((guard, lease)))
+    }
+
+    /// Hosts that wait for a lock all run the command, one after the other.
+    fn note_of_run(&self, lease: &Lease) -> Note {
+        match self.nonblock || self.at_least.is_some() {
+            true => Note::RanForAll {
+                lock: self.name.clone(),
+                revision: lease.revision(),
+            },
+            false => Note::Ran,
+        }
     }
 
     /// Takes the lock. False if another host has run the command, or is running it, and that is enough.
@@ -101,7 +134,7 @@ impl Lock {
             let reason = match claim {
                 Ok(Claim::Held) => return Ok(true),
                 Ok(Claim::Free) => continue,
-                Ok(Claim::HeldBy(_)) if self.at_least.is_some() => return Ok(false),
+                Ok(Claim::HeldBy(holder)) if self.at_least.is_some() => return skip(name, &holder).map(|()| false),
                 Ok(Claim::HeldBy(holder)) if waits => format!("it is held by {holder}"),
                 Ok(Claim::HeldBy(holder)) => {
                     let words = format!("the lock `{name}` is held by {holder}");
@@ -128,6 +161,20 @@ impl Lock {
             sleep(PAUSE).await;
         }
     }
+}
+
+/// Leaves the command to the holder of the lock. That must not look like a success if it has failed there.
+fn skip(name: &str, holder: &str) -> Result<(), Failure> {
+    let words = format!("skipped: the lock `{name}` is held by {holder}");
+    if holder.ends_with(FAILED) {
+        let hint = format!("To run it again now, free the lock: `bellwether kv unset {BUCKET} {name}`");
+        return Err(Failure::new(words).hint(hint));
+    }
+    // Cron mails all output.
+    if std::io::stderr().is_terminal() {
+        print_stderr(words);
+    }
+    Ok(())
 }
 
 /// A duration, or seconds without a unit, as `flock` takes them.

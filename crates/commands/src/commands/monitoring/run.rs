@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::ConnectOptions;
 use crate::failure::{Failure, code_of_exit, code_of_start, end_after_interrupt, print_stderr, print_warnings};
+use crate::lock_notes::{self, Note, Notes};
 use crate::output::printable;
 use crate::program::errors::{self, Errors};
 use crate::runtime::{StopSignals, block_on};
@@ -48,8 +49,9 @@ impl Run {
         block_on(async {
             let (mut signals, began) = (StopSignals::new()?, Instant::now());
             let (mut lines, reads_errors) = (Vec::new(), errors::may_be_read());
+            let notes = Notes::new();
             let (code, output) = match self
-                .execute(&mut signals, reads_errors.then_some(&mut lines))
+                .execute(&mut signals, &notes, reads_errors.then_some(&mut lines))
                 .await
                 .map(|exit| (code_of_exit(exit), exit.signal()))
             {
@@ -68,6 +70,15 @@ impl Run {
             };
             let status = if code == 0 { "healthy" } else { "unhealthy" };
             let mut details = json!({"output": output, "duration_ms": began.elapsed().as_millis()});
+            match notes.verdict(code) {
+                // Neither the health nor the deadline of the job changes.
+                Note::NotRun { .. } => return end_after_interrupt(code, signals.was_interrupted()),
+                Note::Ran => {}
+                Note::RanForAll { lock, revision } => {
+                    details["lock"] = lock.into();
+                    details["lock_revision"] = revision.into();
+                }
+            }
             if !output.starts_with("exit code ") {
                 details["exit_code"] = code.into();
             }
@@ -95,8 +106,14 @@ impl Run {
     }
 
     /// Runs the job, and leaves the last lines of its standard error in `lines`. Without `lines`, the job inherits standard error.
-    async fn execute(&self, signals: &mut StopSignals, lines: Option<&mut Vec<String>>) -> io::Result<ExitStatus> {
+    async fn execute(
+        &self,
+        signals: &mut StopSignals,
+        notes: &Notes,
+        lines: Option<&mut Vec<String>>,
+    ) -> io::Result<ExitStatus> {
         let mut job = Command::new(&self.command[0]);
+        job.envs(notes.path().map(|path| (lock_notes::VARIABLE, path)));
         let stderr = if lines.is_some() {
             Stdio::piped()
         } else {

@@ -121,12 +121,7 @@ impl Members {
                     .is_none_or(|(own, theirs)| own == theirs)
             });
             let is_alone = rows.len() == 1;
-            let Roster {
-                members,
-                lives,
-                joining,
-                seeds,
-            } = roster;
+            let lives = &roster.lives;
             let shown: Vec<&ListedLife> = match self.all {
                 true => lives.all.iter().collect(),
                 false => lives.near().collect(),
@@ -156,22 +151,7 @@ impl Members {
                     .await?
                     .print_list(ZONES)?;
             }
-            // The list lacks nodes that cannot join, and a node that cannot join lists no other: print the reason.
-            if let Some(problem) = &joining.address_problem {
-                print_stderr(format_args!(
-                    "other hosts cannot reach this node: {}",
-                    printable(problem)
-                ));
-            }
-            for member in joining.missing().filter(|_| is_alone) {
-                print_stderr(format_args!("no link to the remembered member {}", printable(&member)));
-            }
-            for problem in facts::seed_problems(&seeds, &lives, output::columns().is_some()) {
-                print_stderr(format_args!("no link to the seed {}", printable(&problem)));
-            }
-            for duplicate in members.iter().filter_map(ListedMember::name_clash) {
-                print_stderr(format_args!("{}, which cannot join", printable(&duplicate)));
-            }
+            print_why_not_joined(&roster, is_alone);
             Ok(())
         })
     }
@@ -213,6 +193,25 @@ impl Members {
             }
             selected.has(row["node"].as_str().unwrap_or_default(), tags)
         });
+    }
+}
+
+/// The list lacks nodes that cannot join, and a node that cannot join lists no other.
+fn print_why_not_joined(roster: &Roster, is_alone: bool) {
+    if let Some(problem) = &roster.joining.address_problem {
+        print_stderr(format_args!(
+            "other hosts cannot reach this node: {}",
+            printable(problem)
+        ));
+    }
+    for member in roster.joining.missing().filter(|_| is_alone) {
+        print_stderr(format_args!("no link to the remembered member {}", printable(&member)));
+    }
+    for problem in facts::seed_problems(&roster.seeds, &roster.lives, output::columns().is_some()) {
+        print_stderr(format_args!("no link to the seed {}", printable(&problem)));
+    }
+    for duplicate in roster.members.iter().filter_map(ListedMember::name_clash) {
+        print_stderr(format_args!("{}, which cannot join", printable(&duplicate)));
     }
 }
 

@@ -5,6 +5,7 @@ mod deadline;
 mod moving;
 mod ownership;
 mod report;
+mod shared_jobs;
 mod trouble;
 
 use std::collections::BTreeMap;
@@ -99,6 +100,9 @@ pub struct Entry {
     /// Whether this node is the one to raise its alert, by that comparison.
     #[serde(skip)]
     is_leading: bool,
+    /// Whether it has a run under a lock that other nodes have not been told.
+    #[serde(skip)]
+    is_untold: bool,
 }
 
 fn is_unwell(status: ServiceStatus) -> bool {
@@ -131,6 +135,7 @@ impl Entry {
             changed_at: Duration::ZERO,
             compared_at: None,
             is_leading: false,
+            is_untold: false,
         }
     }
 
@@ -160,10 +165,11 @@ impl Entry {
     }
 
     /// Whether the status is sure enough for an alert: a check has failed more than once, and no other node knows better
-    /// about a program.
+    /// about a program or a job.
     pub fn is_confirmed(&self, trouble: &Trouble) -> bool {
         match self.is_check {
             true => self.since != self.last_report || trouble.has_relapsed(),
+            false if self.is_job() => self.is_job_confirmed(),
             false => self.is_leading || !self.can_move(),
         }
     }
@@ -288,6 +294,7 @@ impl ServiceTable {
         (entry.topic, entry.interval_ms, entry.details) = (report.topic, report.interval_ms, report.details);
         (entry.is_check, entry.last_report, entry.heard_at) = (is_check, at, now);
         entry.missed_after_ms = missed_after_ms;
+        entry.note_own_run();
         entry.set_deadline(entry.longest_pause(), now);
         self.version += u64::from(is_new || has_changed || entry.reports_seldom());
         self.names_version += u64::from(is_new || is_expected_anew);

@@ -1,4 +1,5 @@
-//! Follows programs that report through changing nodes: compares entries with those of other nodes, and passes on stops.
+//! Follows programs that report through changing nodes: compares entries with those of other nodes, and passes on stops and the runs of
+//! jobs under locks.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -26,6 +27,11 @@ struct Question {
     wanted: Vec<Key>,
     /// Each with its age.
     stops: Vec<(Stop, Duration)>,
+    /// The jobs whose runs under locks are wanted, and such runs of the node that asks.
+    #[serde(default)]
+    jobs: Vec<String>,
+    #[serde(default)]
+    runs: Vec<Entry>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,11 +55,16 @@ fn answer(node: &ServicesPart, question: &Question) -> Answer {
             }
         });
     }
-    let table = node.state.table.lock();
-    let entries = question
-        .wanted
-        .iter()
-        .filter_map(|key| table.entry(key))
+    let at = node.now();
+    let mut table = node.state.table.lock();
+    for mut run in question.runs.iter().cloned() {
+        run.last_report = at.before(question.asked_at.since(run.last_report));
+        table.on_shared_run(&run, at, now);
+    }
+    let of_jobs = question.jobs.iter().flat_map(|job| table.of(job));
+    let wanted = question.wanted.iter().filter_map(|key| table.entry(key));
+    let entries = wanted
+        .chain(of_jobs.filter(|entry| entry.is_shared_run()))
         .cloned()
         .collect();
     Answer { ahead_ms, entries }
@@ -84,14 +95,19 @@ pub(super) async fn run(node: &ServicesPart) {
         ticks.tick().await;
         let (grace, now) = (node.default_grace(), node.uptime());
         let wanted = node.state.table.lock().to_compare(grace, pause, now);
+        let jobs = node.state.table.lock().jobs_to_compare(pause, now);
+        let runs = node.state.table.lock().take_untold_runs();
+        let has_entries = !(wanted.is_empty() && jobs.is_empty() && runs.is_empty());
         // A stop has to arrive before another node has missed the program for its grace period.
-        if wanted.is_empty() && (now < told_at + pause.min(grace / 3) || node.state.stops.lock().is_empty()) {
+        if !has_entries && (now < told_at + pause.min(grace / 3) || node.state.stops.lock().is_empty()) {
             continue;
         }
         let stops = std::mem::take(&mut *node.state.stops.lock());
         let question = Question {
             asked_at: node.now(),
             wanted,
+            jobs,
+            runs,
             stops: stops
                 .into_iter()
                 .map(|(stop, at)| (stop, now.saturating_sub(at)))
@@ -99,11 +115,11 @@ pub(super) async fn run(node: &ServicesPart) {
         };
         let (answers, _) = node.services().ask_others(&COMPARE, &question).await;
         (pause, told_at) = (PAUSE_PER_NODE * node.members().len() as u32, now);
-        compare(node, &question.wanted, answers, now);
+        compare(node, &question, answers, now);
     }
 }
 
-fn compare(node: &ServicesPart, wanted: &[Key], answers: BTreeMap<NodeId, Answer>, now: Duration) {
+fn compare(node: &ServicesPart, question: &Question, answers: BTreeMap<NodeId, Answer>, now: Duration) {
     let mut others: BTreeMap<Key, Vec<(NodeId, Entry)>> = BTreeMap::new();
     for (peer, answer) in answers {
         for mut entry in answer.entries {
@@ -111,8 +127,13 @@ fn compare(node: &ServicesPart, wanted: &[Key], answers: BTreeMap<NodeId, Answer
             others.entry(entry.key()).or_default().push((peer.clone(), entry));
         }
     }
+    let at = node.now();
     removing(node, None, |table| {
-        for key in wanted {
+        for (_, run) in others.values().flatten().filter(|(_, entry)| entry.is_shared_run()) {
+            table.on_shared_run(run, at, now);
+        }
+        table.on_jobs_compared(&question.jobs, now);
+        for key in &question.wanted {
             table.compare(key, node.id(), others.remove(key).unwrap_or_default(), now);
         }
     });

@@ -14,6 +14,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep};
 
 use crate::failure::{Failure, code_of_exit, code_of_start, end_after_interrupt, print_stderr};
+use crate::lock_notes;
 use crate::output::printable;
 use crate::program::{Guard, NO_TERMINAL, Running, SentSignals, can_share_terminal, is_key};
 
@@ -76,6 +77,8 @@ impl LockedCommand {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]);
         command.env("BELLWETHER_LOCK_REVISION", revision.to_string());
+        // A lock within the command says nothing about whether the job has run.
+        command.env_remove(lock_notes::VARIABLE);
         let has_terminal = can_share_terminal();
         // In the background, a program such as `ssh` would be stopped at its first read.
         if !has_terminal && io::stdin().is_terminal() {

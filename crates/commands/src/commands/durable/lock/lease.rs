@@ -25,6 +25,8 @@ const RENEW_AFTER: Duration = Duration::from_secs(2);
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 /// Time between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
+/// Ends the value of a key that stays after its command has failed.
+pub(super) const FAILED: &str = ", whose command has failed";
 /// The shortest `max_age` of a key.
 const MIN_AGE: Duration = Duration::from_secs(1);
 
@@ -96,6 +98,11 @@ impl Lease {
         anyhow!("its key has expired, or was changed by somebody else")
     }
 
+    /// Lets the next write tell those who skip the command that it has failed.
+    pub(super) fn note_failure(&mut self) {
+        self.value.push_str(FAILED);
+    }
+
     /// Frees the lock, now or `after` some time. If that fails, it expires.
     pub(super) async fn release(&mut self, after: Duration) {
         let releasing = async {
@@ -134,7 +141,12 @@ impl Lease {
     /// Finds out who holds the lock, and the revision for the next write.
     async fn read(&mut self) -> Result<Claim, PublishError> {
         let claim = match self.bucket.get(&self.key).await? {
-            Some(value) if value.message.payload == self.value => {
+            Some(value)
+                if value
+                    .message
+                    .payload
+                    .starts_with(self.value.trim_end_matches(FAILED).as_bytes()) =>
+            {
                 self.revision = value.revision;
                 return Ok(Claim::Held);
             }

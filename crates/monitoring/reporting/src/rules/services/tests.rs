@@ -173,6 +173,7 @@ fn a_declared_job_that_has_never_run_is_missed_in_time_also_after_a_restart() {
     declare_backup(&mut next, 4200, 3200, 0);
     assert_eq!(states(&mut next, 999), ["backup unknown 0"]);
     assert_eq!(states(&mut next, 1000), ["backup silent 1000"]);
+    next.on_jobs_compared(&["backup".to_owned()], at(1000).1);
     assert!(next.entries[&key("backup")].is_confirmed(&Trouble::default()));
 }
 
