@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bellwether_client::{CallError, Client, ConnectError, NodeAddress, Options};
-use bellwether_text::with_causes;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
@@ -118,7 +117,10 @@ impl ConnectOptions {
             {
                 Err(ConnectError::Call { source }) if source.may_heal() => {
                     if !std::mem::replace(&mut has_waited, true) {
-                        print_stderr(format_args!("{}; trying until it is there", with_causes(source)));
+                        print_stderr(format_args!("{source}; trying until it is there"));
+                        if let Failure::Failed { hint: Some(hint), .. } = source.into() {
+                            print_stderr(format_args!("  {hint}"));
+                        }
                     }
                     tokio::time::sleep(CONNECT_PAUSE).await;
                 }

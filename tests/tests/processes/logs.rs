@@ -245,14 +245,15 @@ async fn a_line_that_the_last_release_reads_as_an_error_is_still_an_error() {
     let file = lab.write("lines", &lines.join("\n"));
     let errors_of = async |name: &str, program: &Path| {
         let node = lab.node(name).program(program).start().await;
-        let published = node.run(&format!("pub logging app --lines {}", file.display())).await;
+        // The commands read levels, too, so they are of the same release.
+        let run = async |arguments: &str| {
+            let mut command = Command::new(program);
+            command.env_clear().args(["--node", &node.url()]);
+            Finished::of(command.args(arguments.split(' '))).await
+        };
+        let published = run(&format!("pub logging app --lines {}", file.display())).await;
         published.expect(0, &[]);
-        // The command reads levels, too, so it is of the same release.
-        let mut search = Command::new(program);
-        search
-            .env_clear()
-            .args(["--node", &node.url(), "logs", "-p", "err", "-n", "1000"]);
-        let found = Finished::of(&mut search).await.stdout;
+        let found = run("logs -p err -n 1000").await.stdout;
         let has = |number: &usize| found.contains(&format!("declined #{number}."));
         Vec::from_iter((0..lines.len()).filter(has))
     };

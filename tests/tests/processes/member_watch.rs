@@ -2,7 +2,7 @@
 
 use bellwether_tests::deadline::{eventually, patiently, soon};
 use bellwether_tests::environment::last_release;
-use bellwether_tests::program::{shell, spawn};
+use bellwether_tests::program::{Finished, shell, spawn};
 use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
@@ -135,7 +135,10 @@ async fn a_watcher_waits_for_its_node_and_for_a_good_token() {
     let lab = Lab::default();
     let config = lab.write("a.toml", "[access]");
     let mut a = lab.node("a").config(&config).start().await;
-    let token = a.run("token new --name watcher --look").await.stdout;
+    let mut new_token = shell("bellwether token new --name watcher --look");
+    let token = Finished::of(new_token.env("SECRET_KEY_BASE", lab.secret()))
+        .await
+        .stdout;
     lab.write("token", "expired");
     let mut watch = Running::start(&lab, &a, "members --watch --token-file token");
     assert!(
@@ -150,6 +153,7 @@ async fn a_watcher_waits_for_its_node_and_for_a_good_token() {
     a.kill().await;
     let mut early = Running::start(&lab, &a, "members --watch --token-file token");
     assert!(early.next().await.ends_with("trying until it is there"));
+    assert!(early.next().await.contains("bellwether start"));
     let _a = lab.node("a").config(&config).http(a.http()).start().await;
     assert_eq!(early.until("listed a alive").await[0], "the node is there");
 }
@@ -227,7 +231,8 @@ async fn a_request_runs_only_on_selected_hosts_unless_their_nodes_are_of_the_las
     for reply in &mut replies {
         reply.until("subscribed, live on 2").await;
     }
-    let mut watcher = a.client().await.subscribe(&["events/v"]).await;
+    let mut watcher = Running::start(&lab, &a, "sub events v --format json");
+    watcher.next().await;
     let ask = async |arguments: &str| {
         a.run(&format!("request events v {arguments} --all --timeout 10m"))
             .await
@@ -235,7 +240,7 @@ async fn a_request_runs_only_on_selected_hosts_unless_their_nodes_are_of_the_las
     for arguments in ["one --host b", "two --tag role=web", "three --host a"] {
         ask(arguments).await.expect(0, &[]);
     }
-    assert_eq!(watcher.message().await.text(), "three");
+    assert!(watcher.next().await.contains(r#""payload":"three""#));
     let replay = a.run("sub events v --from earliest --count 3").await;
     assert!(
         ["one", "two"].iter().all(|text| replay.stdout.contains(text)),

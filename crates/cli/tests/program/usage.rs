@@ -30,11 +30,11 @@ fn malformed_arguments_are_refused_before_a_node_is_dialed() {
 #[test]
 fn without_a_node_every_client_command_suggests_how_to_start_one() {
     let closed = FakeNode::bind().url;
-    let commands = "members; instances; subscribers; sub alerts *; tail; trace 7; top; pub alerts a x; \
-                    pub alerts a --lines /dev/null; say health NodeHealth; broadcast health_update; \
+    let commands = "members; instances; subscribers; sub alerts * --count 1; tail --count 1; trace 7; top; \
+                    pub alerts a x; pub alerts a --lines /dev/null; say health NodeHealth; broadcast health_update; \
                     broadcast --batch /dev/null; integration status; integration disable; request events a x; \
-                    reply events a x; work mail; groups; alerts; ack 7; thresholds; health; health main; breaker; \
-                    breaker permit rates; thresholds remove x; thresholds set x --metric m --max --warning 1";
+                    reply events a x --count 1; work mail --idle 1s; groups; alerts; ack 7; thresholds; health; \
+                    health main; breaker; breaker permit rates; thresholds remove x; thresholds set x --metric m --max --warning 1";
     for command in commands.split("; ") {
         let run = run(&words(&format!("--node {closed} {command}")));
         run.expect(1, &["bellwether start"]);

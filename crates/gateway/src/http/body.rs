@@ -113,7 +113,7 @@ async fn collect_within(body: &mut Body, limit: usize, too_large: TooLarge) -> R
 }
 
 fn body_too_large(bytes: Arguments<'_>, limit: usize) -> Refusal {
-    let words = format!("the body has {bytes} bytes; this route takes at most {limit}");
+    let words = format!("the body has {bytes} bytes; this route takes at most {limit} bytes");
     Refusal::new(Reason::TooLarge, words)
 }
 
