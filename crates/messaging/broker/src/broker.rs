@@ -120,7 +120,7 @@ struct Inner {
     earlier: OnceLock<Vec<EarlierEpoch>>,
     is_spoilt: AtomicBool,
     /// No other lock is taken while it is held.
-    told_times: Mutex<ToldTimes>,
+    told_times: Arc<Mutex<ToldTimes>>,
 }
 
 impl Broker {
@@ -173,7 +173,7 @@ impl Broker {
                 continued: OnceLock::new(),
                 earlier: OnceLock::new(),
                 is_spoilt: AtomicBool::new(false),
-                told_times: Mutex::default(),
+                told_times: Arc::default(),
             }),
             is_nodes_own: false,
             client: None,

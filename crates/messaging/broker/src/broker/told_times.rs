@@ -3,6 +3,7 @@
 //! A node that sends a request late tells what its clock shows by then. The timestamp of the request comes from the same clock.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::{Envelope, Instance, NodeId, Place, Timestamp};
@@ -25,6 +26,15 @@ pub struct ToldTime {
 pub(super) type ToldTimes = BTreeMap<(NodeId, Instance), ToldTime>;
 
 impl Broker {
+    /// Lets a new broker, which only relays messages, keep the times that it is told in the broker of its node.
+    #[must_use]
+    pub fn sharing_times_with(mut self, of_node: &Self) -> Self {
+        if let Some(inner) = Arc::get_mut(&mut self.inner) {
+            inner.told_times = of_node.inner.told_times.clone();
+        }
+        self
+    }
+
     /// The time of this node's own feed.
     pub fn time_to_tell(&self, instance: Instance) -> ToldTime {
         let through = Place {

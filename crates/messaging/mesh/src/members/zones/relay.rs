@@ -108,7 +108,8 @@ impl Relay {
             return running;
         }
         let settings = Instance::ALL.map(|instance| shared.broker.settings(instance));
-        let broker = Broker::new(&shared.cluster, shared.own.clone(), None, &settings);
+        let broker =
+            Broker::new(&shared.cluster, shared.own.clone(), None, &settings).sharing_times_with(&shared.broker);
         let state = Arc::new(RelayState {
             zone: zone.clone(),
             sources: Upstreams::of_zones(broker.clone()),
