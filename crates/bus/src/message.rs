@@ -119,11 +119,16 @@ impl<T> Message<T> {
     /// # Ok(()) }
     /// ```
     pub async fn reply_failed(&self, reason: impl fmt::Display) -> Result<(), Error> {
-        if self.headers.view().get(REPORT_FAILURE).is_none() {
+        if !self.wants_failures() {
             return Ok(());
         }
         let reason = reason.to_string().into();
         self.reply_with(FAILED_EVENT, ContentType::Text, reason).await
+    }
+
+    /// HTTP turns the name of a header into lower case.
+    fn wants_failures(&self) -> bool {
+        self.headers.view().values(REPORT_FAILURE).next().is_some()
     }
 
     async fn reply_with(&self, event: &'static str, content_type: ContentType, payload: Vec<u8>) -> Result<(), Error> {
@@ -135,7 +140,7 @@ impl<T> Message<T> {
         };
         let sent = bus.send(Instance::Events, reply).await;
         if let Err(refusal @ Error::Failed(_)) = &sent
-            && self.headers.view().get(REPORT_FAILURE).is_some()
+            && self.wants_failures()
             && self.headers.view().user().is_none()
         {
             let reason = format!("{UNPUBLISHED_REPLY}: {refusal}").into();

@@ -234,7 +234,8 @@ impl Client {
     }
 
     /// Opens a connection, and keeps it for the first request.
-    pub(crate) async fn dial(&self) -> Result<(), CallError> {
+    #[doc(hidden)]
+    pub async fn dial(&self) -> Result<(), CallError> {
         self.pool.dial().await.map(drop)
     }
 
@@ -356,7 +357,14 @@ impl Client {
     /// expired and its file may have a new token.
     #[doc(hidden)]
     pub fn may_resume_after(&self, err: &CallError) -> bool {
-        err.may_heal() || (err.reason() == Some(UNAUTHENTICATED) && self.token_file().is_some())
+        let Some(Token::File(path)) = self.token_file() else {
+            return err.may_heal();
+        };
+        // The file is empty or missing while it is replaced.
+        let is_unreadable =
+            matches!(err, CallError::Misconfigured { words } if words.contains(&*path.to_string_lossy()));
+        let waits_for_token = self.settings().options.report_token.is_some();
+        err.may_heal() || err.reason() == Some(UNAUTHENTICATED) || (is_unreadable && waits_for_token)
     }
 
     fn token_file(&self) -> Option<&Token> {

@@ -106,32 +106,24 @@ impl ConnectOptions {
         if !is_lasting {
             return self.connect().await;
         }
-        let target = self.target()?;
+        let client = self.client_with(|options| options.waiting_for_token(report_token))?;
         let mut has_waited = false;
-        loop {
-            match target
-                .options()
-                .waiting_for_token(report_token)
-                .connect(target.node())
-                .await
-            {
-                Err(ConnectError::Call { source }) if source.may_heal() => {
-                    if !std::mem::replace(&mut has_waited, true) {
-                        print_stderr(format_args!("{source}; trying until it is there"));
-                        if let Failure::Failed { hint: Some(hint), .. } = source.into() {
-                            print_stderr(format_args!("  {hint}"));
-                        }
-                    }
-                    tokio::time::sleep(CONNECT_PAUSE).await;
-                }
-                connected => {
-                    if has_waited && connected.is_ok() {
-                        print_stderr("the node is there");
-                    }
-                    return Ok(connected?);
+        while let Err(err) = client.dial().await {
+            if !client.may_resume_after(&err) {
+                return Err(err.into());
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                print_stderr(format_args!("{err}; trying until it is there"));
+                if let Failure::Failed { hint: Some(hint), .. } = err.into() {
+                    print_stderr(format_args!("  {hint}"));
                 }
             }
+            tokio::time::sleep(CONNECT_PAUSE).await;
         }
+        if has_waited {
+            print_stderr("the node is there");
+        }
+        Ok(client)
     }
 
     /// A client that connects at its first request.

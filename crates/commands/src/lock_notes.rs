@@ -15,6 +15,8 @@ pub(crate) const VARIABLE: &str = "LOCK_NOTES_OF_BELLWETHER";
 pub(crate) enum Note {
     /// It has not taken the lock, which is held or out of reach.
     NotRun { has_failed: bool },
+    /// The node refuses the lock, as for lack of a right. That counts as a failed run of this host.
+    Refused,
     /// It runs the command, and other hosts do so in their turn.
     Ran,
     /// It runs the command in place of other hosts.
@@ -59,6 +61,7 @@ impl Notes {
 fn verdict(notes: &[Note], code: u8) -> Note {
     match notes {
         [Note::NotRun { has_failed: false }] if code != 0 => Note::Ran,
+        [Note::Refused, ..] => Note::Refused,
         [only] => only.clone(),
         _ => Note::Ran,
     }
@@ -70,13 +73,14 @@ mod tests {
 
     #[test]
     fn only_a_single_lock_decides_and_it_hides_no_failure_of_its_script() {
-        let [skipped, refused] = [false, true].map(|has_failed| Note::NotRun { has_failed });
+        let [skipped, unreached] = [false, true].map(|has_failed| Note::NotRun { has_failed });
         for (notes, code, expected) in [
             (vec![], 1, Note::Ran),
             (vec![skipped.clone()], 0, skipped.clone()),
             (vec![skipped.clone()], 2, Note::Ran),
-            (vec![refused.clone()], 1, refused.clone()),
-            (vec![skipped.clone(), refused.clone()], 1, Note::Ran),
+            (vec![unreached.clone()], 1, unreached.clone()),
+            (vec![Note::Refused, unreached.clone()], 1, Note::Refused),
+            (vec![skipped.clone(), unreached.clone()], 1, Note::Ran),
         ] {
             assert_eq!(verdict(&notes, code), expected, "{notes:?}");
         }

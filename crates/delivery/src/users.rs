@@ -3,7 +3,7 @@
 use bellwether::messages::{HeaderError, IDEMPOTENCY_KEY};
 use bellwether::{Draft, Headers, Instance};
 use bellwether_access::Caller;
-use bellwether_message::{TIME_LIMIT, USER, USER_DATA_PREFIX};
+use bellwether_message::{RequestTerms, TIME_LIMIT, USER, USER_DATA_PREFIX};
 
 use crate::refusal::{Reason, Refusal};
 
@@ -54,6 +54,10 @@ pub(crate) fn stamp(caller: &Caller, draft: &mut Draft) -> Result<(), Refusal> {
     };
     if draft.reply_to.as_deref().is_some_and(|address| !is_own(address)) {
         refuse_user(caller, "ask for a reply on a topic to which it may not publish")?;
+    }
+    // Its selection would become data, and the request would run on all hosts.
+    if draft.reply_to.is_some() && RequestTerms::read(draft.headers.view())?.is_selective() {
+        refuse_user(caller, "select the hosts of a request")?;
     }
     draft.originating_node = None;
     let too_long = |err| Refusal::bad_field(format!("a header is wrong: {err}"));

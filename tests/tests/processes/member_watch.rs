@@ -147,7 +147,12 @@ async fn a_watcher_waits_for_its_node_and_for_a_good_token() {
             .await
             .ends_with("waiting for a good token in the token file")
     );
+    // A shell empties the file before its command has made the token.
+    lab.write("token", "");
+    let mut second = Running::start(&lab, &a, "members --watch --token-file token");
+    assert!(second.next().await.contains("is malformed"));
     lab.write("token", &token);
+    second.until("listed a alive").await;
     assert_eq!(watch.until("listed a alive").await[0], "the node accepts the token");
 
     a.kill().await;

@@ -21,6 +21,7 @@ use axum::response::Response;
 use bellwether::messages::ContentType;
 use bellwether::{Headers, Instance};
 use bellwether_delivery::{Publication, PublishOptions, Reason, Refusal, max_payload_bytes, with_publish_options};
+use bellwether_message::TERM_HEADERS;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
@@ -344,7 +345,9 @@ pub(crate) fn content_type(headers: &HeaderMap) -> Result<Option<ContentType>, R
 /// Adds the headers that a request has for its message, and its trace context.
 pub(crate) fn add_message_headers(of_request: &HeaderMap, of_message: &mut Headers) -> Result<(), Refusal> {
     for (name, value) in of_request {
-        let Some(name) = name.as_str().strip_prefix(HEADER_PREFIX) else {
+        // Without its selection, a request would run on all hosts.
+        let term = TERM_HEADERS.contains(&name.as_str()).then_some(name.as_str());
+        let Some(name) = name.as_str().strip_prefix(HEADER_PREFIX).or(term) else {
             continue;
         };
         let value = std::str::from_utf8(value.as_bytes())

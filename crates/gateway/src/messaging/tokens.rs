@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use bellwether::Timestamp;
 use bellwether::catalogue::Reason as Violation;
 use bellwether_access::{
-    Caller, ClaimsError, LimitsOverride, MAX_TOKEN_PERMISSIONS, Permission, TokenId, UserTokenError, UserTokenRequest,
+    Caller, ClaimsError, LimitsOverride, MAX_TOKEN_BYTES, Permission, TokenId, UserTokenError, UserTokenRequest,
 };
 use bellwether_delivery::{Arrival, Reason, Refusal, Transport};
 use bellwether_text::{excerpt, quantity};
@@ -83,7 +83,7 @@ async fn make(call: Call, arrival: Arrival, headers: HeaderMap, body: Body) -> R
     let wanted: Wanted = read_json(body, BODY_BYTES).await.map_err(|err| match err.reason() {
         Reason::TooLarge => {
             let words = format!(
-                "{}, and a token at most {MAX_TOKEN_PERMISSIONS} patterns; use wildcards",
+                "{}, and a token has at most {MAX_TOKEN_BYTES}; list fewer topics",
                 err.words()
             );
             Refusal::new(Reason::TooLarge, words)

@@ -94,6 +94,22 @@ async fn only_the_node_names_the_user_of_a_message_and_a_user_takes_no_key_of_ot
 }
 
 #[tokio::test]
+async fn a_selection_of_hosts_is_never_dropped() {
+    let server = server(Policy::closed()).await;
+    let path = "/v1/publish/events/t?reply_to=events/t";
+    let mut client = server.client_with(&all_rights()).await;
+    let unreadable = client.send("POST", path, &[("bellwether-hosts", "a b")], "x").await;
+    assert!(
+        unreadable.status == 400 && unreadable.body.contains("bellwether-hosts"),
+        "{}",
+        unreadable.body
+    );
+    let mut ann = server.client().await.with_token(&token_of_ann(&server).await);
+    let of_user = ann.send("POST", path, &[("bellwether-hosts", "a")], "x").await;
+    of_user.expect_error("403 denied", "select the hosts");
+}
+
+#[tokio::test]
 async fn a_user_is_in_one_room_at_most_sixteen_times() {
     let server = server(Policy::closed()).await;
     let mut ann = Socket::connect_as(server.addr, &token_of_ann(&server).await).await;

@@ -94,7 +94,7 @@ pub use self::pattern::Pattern;
 pub use self::publisher_headers::{EXPIRES_AT, IDEMPOTENCY_KEY, LONG_SUBJECT, NATS_MESSAGE_ID, USER, USER_DATA_PREFIX};
 pub use self::request_terms::Hosts;
 #[doc(hidden)]
-pub use self::request_terms::{RequestTerms, TIME_LIMIT};
+pub use self::request_terms::{RequestTerms, TERM_HEADERS, TIME_LIMIT};
 pub use self::seal::{Absorbed, FrameKind, SealError, Sealer};
 pub use self::segment::{Piece, Segment};
 pub use self::severity::{Severity, SeverityError};

@@ -12,6 +12,9 @@ const HOSTS: &str = "bellwether-hosts";
 const TAGS: &str = "bellwether-tags";
 const EXCEPT_HOSTS: &str = "bellwether-except-hosts";
 
+/// All these headers.
+pub const TERM_HEADERS: [&str; 4] = [TIME_LIMIT, HOSTS, TAGS, EXCEPT_HOSTS];
+
 /// A selection of hosts, by their names and tags.
 ///
 /// ```
@@ -100,7 +103,8 @@ impl RequestTerms {
                     .extend(names(text).ok_or(wrong(EXCEPT_HOSTS, "web-1,web-2"))?);
             } else if header.eq_ignore_ascii_case(TAGS) {
                 for tag in text.split(',') {
-                    let (name, value) = tag.split_once('=').ok_or(wrong(TAGS, "env=staging,role=web"))?;
+                    let tag = tag.split_once('=').filter(|(name, _)| !name.trim().is_empty());
+                    let (name, value) = tag.ok_or(wrong(TAGS, "env=staging,role=web"))?;
                     terms.hosts = terms.hosts.with_tag(name, value);
                 }
             }
@@ -129,6 +133,11 @@ impl RequestTerms {
         Ok(())
     }
 
+    /// Whether the request is not meant for every host.
+    pub fn is_selective(&self) -> bool {
+        self.hosts != Hosts::all() || !self.except.is_empty()
+    }
+
     /// Whether the request is meant for a host. `tags` is called only if they matter.
     pub fn is_for(&self, node: &NodeId, tags: impl FnOnce() -> Tags) -> bool {
         let tags = if self.hosts.tags.is_empty() {
@@ -140,10 +149,10 @@ impl RequestTerms {
     }
 }
 
-/// `None` if a name is empty: an empty variable in a script must not select everything.
+/// `None` if one is no name. An empty variable in a script must not select everything.
 fn names(list: &str) -> Option<impl Iterator<Item = String>> {
     let names = list.split(',').map(str::trim);
-    let is_complete = !names.clone().any(str::is_empty);
+    let is_complete = names.clone().all(|name| NodeId::new(name).is_ok());
     is_complete.then(|| names.map(str::to_owned))
 }
 
@@ -215,6 +224,8 @@ mod tests {
             (HOSTS, "a,,b"),
             (TAGS, ""),
             (TAGS, "web"),
+            (TAGS, "=web"),
+            (HOSTS, "a b"),
             (EXCEPT_HOSTS, " "),
         ] {
             let mut draft = request(&[header]);

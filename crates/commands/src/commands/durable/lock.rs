@@ -150,7 +150,12 @@ impl Lock {
                     let goes_on = waits || (may_have_taken && began.elapsed() < 2 * ANSWER_WITHIN);
                     match err.call() {
                         Some(call) if goes_on && (call.may_heal() || call.is_done().is_none()) => call.to_string(),
-                        _ => return Err(not_taken(name, err)),
+                        call => {
+                            if call.is_some_and(needs_operator) {
+                                Note::Refused.write();
+                            }
+                            return Err(not_taken(name, err));
+                        }
                     }
                 }
             };
@@ -199,6 +204,12 @@ async fn without_failover(client: &Client) -> Option<String> {
     Some(format!(
         "all locks depend on the node {home}, since failover of the bucket `{BUCKET}` is {words}"
     ))
+}
+
+/// Whether no later attempt would work either, so that the job must page at once.
+fn needs_operator(err: &CallError) -> bool {
+    matches!(err, CallError::Misconfigured { .. })
+        || matches!(err.reason(), Some("denied" | "unauthenticated" | "unknown_bucket"))
 }
 
 fn not_taken(name: &str, err: PublishError) -> Failure {

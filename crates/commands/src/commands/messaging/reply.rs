@@ -234,7 +234,7 @@ async fn send_reply(client: &Client, source: &ReplySource, request: Message) {
         false => format!("{cause}: {detail}"),
     };
     let headers = request.headers.view();
-    if headers.get(REPORT_FAILURE) != Some("true") {
+    if headers.values(REPORT_FAILURE).next() != Some("true") {
         return print_stderr(format_args!("no reply to {}: {}", request.id, printable(&why)));
     }
     print_stderr(format_args!("cannot answer {}: {}", request.id, printable(&why)));

@@ -74,11 +74,13 @@ impl Request {
             let deadline = Instant::now() + self.timeout;
             let mut output = Output::stdout();
             let mut received = 0;
+            let mut has_failures = false;
             while received < self.replies.get() {
                 let remaining = deadline.saturating_duration_since(Instant::now());
                 match inbox.answer(&pending, remaining).await {
                     // Another responder may still answer.
                     Ok(reply) if reply.event == FAILED_EVENT => {
+                        has_failures = true;
                         let why = String::from_utf8_lossy(&reply.payload);
                         print_stderr(printable(&format!("{}: {why}", reply.reporting_node)));
                     }
@@ -86,7 +88,7 @@ impl Request {
                         self.print(&mut output, &reply)?;
                         received += 1;
                     }
-                    Err(RequestError::TimedOut { .. }) => return Err(self.too_few(received)),
+                    Err(RequestError::TimedOut { .. }) => return Err(self.too_few(received, has_failures)),
                     Err(err) => return Err(err.into()),
                 }
             }
@@ -102,9 +104,10 @@ impl Request {
         output.flush()
     }
 
-    fn too_few(&self, received: u64) -> Failure {
+    fn too_few(&self, received: u64, has_failures: bool) -> Failure {
         let within = self.timeout.as_millis();
         match (received, self.replies.get()) {
+            (0, 1) if has_failures => Failure::new(format!("no reply within {within} ms, only failures")),
             (0, 1) => Failure::new(format!("no reply within {within} ms"))
                 .hint("`bellwether subscribers INSTANCE TOPIC` lists who would receive the request."),
             (received, wanted) => Failure::new(format!("{received} of {wanted} replies arrived within {within} ms")),

@@ -73,7 +73,7 @@ impl Run {
             match notes.verdict(code) {
                 // Neither the health nor the deadline of the job changes.
                 Note::NotRun { .. } => return end_after_interrupt(code, signals.was_interrupted()),
-                Note::Ran => {}
+                Note::Ran | Note::Refused => {}
                 Note::RanForAll { lock, revision } => {
                     details["lock"] = lock.into();
                     details["lock_revision"] = revision.into();
