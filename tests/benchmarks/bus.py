@@ -11,7 +11,17 @@ import tempfile
 import time
 from contextlib import ExitStack
 
-from listeners import EQUAL, NETWORKS, OURS, SERVERS, print_header, print_row, running, server_command, write_equal_terms
+from listeners import (
+    EQUAL,
+    NETWORKS,
+    OURS,
+    SERVERS,
+    print_header,
+    print_row,
+    running,
+    server_command,
+    write_equal_terms,
+)
 
 # The way, the tasks, the bytes of a message, and the topics in turn.
 ROWS = {
