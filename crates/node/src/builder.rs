@@ -57,6 +57,8 @@ impl Node {
             builder = builder.instance(instance, |settings| settings.storage = Storage::Memory);
         }
         let node = builder.start().await?;
+        node.delete_data_dir_at_stop();
+        // For a runtime that ends without a stop.
         node.supervisor()
             .spawn_forever("keep the temporary folder", async move {
                 let _folder = folder;

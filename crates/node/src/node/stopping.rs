@@ -1,5 +1,6 @@
 //! Stopping a node, and the reasons for it.
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ pub(super) struct StopState {
     left_behind: Mutex<Vec<Kept>>,
     /// See [`Node::copies_cut_short`].
     copies_cut_short: Mutex<Vec<StreamName>>,
+    /// The data directory of a node [in memory](Node::in_memory).
+    temporary_folder: Mutex<Option<PathBuf>>,
 }
 
 impl StopState {
@@ -127,8 +130,17 @@ impl Node {
             self.streams_state().stop().await;
             let unconfirmed = self.end_feeds(plan).await;
             self.close(plan).await;
+            if let Some(folder) = inner.stop.temporary_folder.lock().take() {
+                // It may be gone already.
+                let _ = std::fs::remove_dir_all(folder);
+            }
             Stopped { unconfirmed }
         })
+    }
+
+    /// Has the data directory deleted after the last write of the stop.
+    pub(crate) fn delete_data_dir_at_stop(&self) {
+        *self.inner.stop.temporary_folder.lock() = Some(self.data_dir().to_owned());
     }
 
     fn plan(&self, hurries: bool) -> Plan {

@@ -661,13 +661,10 @@ async fn a_request_fails_without_responders_and_at_its_time_limit(source: Source
         (matches!(err, Error::NoResponders) && !err.may_be_published()).then_some(())
     })
     .await;
-    let err = mesh
-        .bus
-        .with_timeout(Duration::from_secs(3))
-        .request_text("slow", "one")
-        .await;
+    let hasty = mesh.bus.with_timeout(Duration::from_secs(3));
+    let (err, late) = tokio::join!(hasty.request_text("slow", "one"), next(&mut questions));
     assert!(matches!(&err, Err(err @ Error::TimedOut { .. }) if err.may_be_published()));
-    let late = next(&mut questions).await.unwrap();
+    let late = late.unwrap();
     let patient = mesh.bus.with_timeout(SOON);
     let (answer, ()) = tokio::join!(patient.request_bytes("slow", "two"), async {
         let second = next(&mut questions).await.unwrap();
