@@ -50,11 +50,12 @@ impl Run {
             let (mut signals, began) = (StopSignals::new()?, Instant::now());
             let (mut lines, reads_errors) = (Vec::new(), errors::may_be_read());
             let notes = Notes::new();
-            let (code, output) = match self
+            let exit = self
                 .execute(&mut signals, &notes, reads_errors.then_some(&mut lines))
-                .await
-                .map(|exit| (code_of_exit(exit), exit.signal()))
-            {
+                .await;
+            // The end of the job may be seen before the Ctrl-C that has caused it.
+            let is_interrupted = matches!(&exit, Ok(exit) if exit.signal() == Some(Signal::INT.as_raw()));
+            let (code, output) = match exit.map(|exit| (code_of_exit(exit), exit.signal())) {
                 Ok((code, None)) => (code, format!("exit code {code}")),
                 Ok((code, Some(signal))) => {
                     let words = format!("ended by signal {signal}");
@@ -72,7 +73,7 @@ impl Run {
             let mut details = json!({"output": output, "duration_ms": began.elapsed().as_millis()});
             match notes.verdict(code) {
                 // Neither the health nor the deadline of the job changes.
-                Note::NotRun { .. } => return end_after_interrupt(code, signals.was_interrupted()),
+                Note::NotRun { .. } => return end_after_interrupt(code, is_interrupted || signals.was_interrupted()),
                 Note::Ran | Note::Refused => {}
                 Note::RanForAll { lock, revision } => {
                     details["lock"] = lock.into();
@@ -101,7 +102,7 @@ impl Run {
             };
             let failure = reported.err().map(Failure::into_error);
             print_warnings(failure.map(|err| format!("the result of {} is not reported: {err:#}", self.name)));
-            end_after_interrupt(code, signals.was_interrupted())
+            end_after_interrupt(code, is_interrupted || signals.was_interrupted())
         })
     }
 

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::future::poll_fn;
 use std::io::{self, IsTerminal};
+use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 use std::task::Poll;
 use std::time::Duration;
@@ -112,13 +113,14 @@ impl LockedCommand {
     pub(super) async fn wait(&mut self) -> anyhow::Result<Result<(), Failure>> {
         let exit = loop {
             tokio::select! {
-                // A Ctrl-C reaches this process first.
-                biased;
                 signal = self.signals.next() => self.pass_on(signal)?,
                 exit = self.running.wait() => break exit?,
             }
         };
         self.wait_for_rest().await?;
+        // The end of the command may be seen before the Ctrl-C that has caused it.
+        self.is_interrupted |= self.keys.pending().any(|sent| sent.si_signo == Signal::INT.as_raw());
+        self.is_interrupted |= exit.signal() == Some(Signal::INT.as_raw());
         Ok(end_after_interrupt(code_of_exit(exit), self.is_interrupted))
     }
 
