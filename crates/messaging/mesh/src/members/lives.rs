@@ -376,8 +376,13 @@ impl Mesh {
             register.keep_stored(&CancellationToken::new()).await;
         });
         let sharing = Sharing(self.clone());
-        supervisor.spawn_forever("share notices", async move { sharing.0.share(&sharing).await });
-        supervisor.spawn_forever("lives of members", self.clone().follow_lives());
+        supervisor.spawn_forever("lives of members", async move {
+            tokio::select! {
+                biased;
+                () = sharing.0.share(&sharing) => {}
+                () = sharing.0.clone().follow_lives() => {}
+            }
+        });
     }
 
     /// The notices that this node has written and not published yet, as messages.
