@@ -179,6 +179,17 @@ async fn an_http_check_reads_the_body_looks_behind_redirects_and_keeps_its_secre
 }
 
 #[tokio::test]
+async fn exit_code_1_is_unhealthy_unless_a_plugin_warns_or_the_check_decides() {
+    let table = "command = ['false']                                                     | unhealthy | exit code 1
+        command = ['false'], degraded_is_unhealthy = false                        | degraded  | exit code 1
+        command = ['sh', '-c', 'echo WARNING; exit 1']                            | degraded  | WARNING
+        command = ['sh', '-c', 'echo WARNING >&2; exit 1']                        | unhealthy | WARNING
+        command = ['sh', '-c', 'echo WARNING; exit 2']                            | unhealthy | WARNING
+        command = ['sh', '-c', 'echo WARN; exit 1'], degraded_is_unhealthy = true | unhealthy | WARN";
+    expect_results(&Lab::default(), table).await;
+}
+
+#[tokio::test]
 async fn a_certificate_is_verified_as_the_check_says() {
     let lab = Lab::default();
     let serve = async |name: &str, change: fn(&mut CertificateParams)| {
@@ -224,7 +235,7 @@ async fn a_check_alerts_by_its_own_settings_after_a_second_run_and_no_client_cha
         checks.a_hiccup = {{command = ['sh', '-c', 'rm $0 && exit 2; sleep 3', {hiccup:?}], timeout_ms = '1m', {seldom}}}
         checks.db = {{command = ['false'], degraded_is_unhealthy = true, severity = 'critical', {seldom}}}
         checks.patient = {{command = ['false'], interval_ms = 500}}
-        checks.redis = {{command = ['false'], {seldom}}}"
+        checks.redis = {{command = ['false'], degraded_is_unhealthy = false, {seldom}}}"
     );
     let a = lab
         .node("a")

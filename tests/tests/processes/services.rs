@@ -213,7 +213,7 @@ async fn each_kind_of_check_has_its_status_harms_nothing_and_ends_with_a_reload(
             "healthy",
             "$HOME; exit 2",
         ),
-        (shell("echo \"[$SECRET_KEY_BASE]\"; exit 1"), "degraded", "[]"),
+        (shell("echo \"[$SECRET_KEY_BASE]\"; exit 1"), "unhealthy", "[]"),
         (shell("echo broken >&2; exit 3"), "unhealthy", "broken"),
         (shell("sleep 600 & echo started"), "healthy", "started"),
         ("command = ['yes']".to_owned(), "unhealthy", "more than 65536 bytes"),

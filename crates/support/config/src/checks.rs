@@ -36,8 +36,8 @@ layer! {
     /// HOST:PORT to connect to. Healthy if the connection is accepted.
     tcp: String = "127.0.0.1:5432" => tcp {};
 
-    /// A program and its arguments, run without a shell, as the user of the node. Exit code 0 is healthy, 1 is degraded,
-    /// all else is unhealthy.
+    /// A program and its arguments, run without a shell, as the user of the node. Exit code 0 is healthy. Exit code 1
+    /// is degraded if the output is the warning of a Nagios plugin. All else is unhealthy.
     command: Vec<String> = ["pg_isready", "-q"] => command { texts: Texts::Verbatim, };
 
     /// A unit of systemd; a name without a type is a service. Healthy while it is active, and does not keep restarting.
@@ -53,8 +53,9 @@ layer! {
     /// Milliseconds after which a run has failed, 10 to 3600000 (an hour).
     timeout_ms: u64 = 5000 => timeout { range: within(10, 3_600_000, "milliseconds"), };
 
-    /// Whether each failure is unhealthy, also exit code 1 and status 429. For commands such as `pgrep`.
-    degraded_is_unhealthy: bool = false => options.degraded_is_unhealthy {};
+    /// If true, each failure is unhealthy, also a plugin's warning and status 429. If false, exit code 1 is always
+    /// degraded. Default: see `http` and `command`.
+    degraded_is_unhealthy: bool = true => options.degraded_is_unhealthy {};
 
     /// Severity of the alert about the unhealthy service: "warning", "error" or "critical".
     severity: String = "error" => options.severity {};
@@ -164,7 +165,10 @@ impl CheckSettings {
         let of_runs = [
             ("interval_ms", self.interval != DEFAULT_INTERVAL),
             ("timeout_ms", self.timeout != DEFAULT_TIMEOUT),
-            ("degraded_is_unhealthy", self.options.degraded_is_unhealthy),
+            (
+                "degraded_is_unhealthy",
+                self.options.degraded_is_unhealthy == Some(true),
+            ),
         ];
         if let Some((key, _)) = of_runs.into_iter().find(|(_, is_set)| *is_set) {
             return Err((

@@ -16,7 +16,7 @@ const HEADER_FORM: &str = "write each header as `Name: value`";
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each field is named after its key")]
 pub struct CheckOptions {
-    pub degraded_is_unhealthy: bool,
+    pub degraded_is_unhealthy: Option<bool>,
     pub(super) severity: Option<String>,
     pub grace: Option<Duration>,
     pub(super) headers: Option<Vec<String>>,

@@ -274,7 +274,7 @@ impl Check {
             certificates.report(node, &self.name, self.settings.options());
         }
         match status {
-            ServiceStatus::Degraded if self.settings.options().degraded_is_unhealthy => {
+            ServiceStatus::Degraded if self.settings.options().degraded_is_unhealthy == Some(true) => {
                 (ServiceStatus::Unhealthy, words)
             }
             _ => (status, words),
@@ -301,7 +301,7 @@ impl Check {
                 Ok((ServiceStatus::Healthy, format!("connected to {address}")))
             }
             Target::Probe(Probe::Command(program, arguments)) => {
-                command::execute(&self.processes, program, arguments).await
+                command::execute(&self.processes, program, arguments, options).await
             }
             Target::Unit(name, crashes) => {
                 progress.waits_for = Some("systemd");
