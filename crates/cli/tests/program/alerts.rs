@@ -112,6 +112,48 @@ fn a_threshold_is_set_listed_and_removed() {
 }
 
 #[test]
+fn a_threshold_outlasts_a_restart_until_it_is_removed_or_the_configuration_changes() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("node.toml");
+    let arguments = ["--name", "a", "--config", file.to_str().unwrap()];
+    let configure = |limits: &[(&str, u32)]| {
+        let table = |(id, limit): &(&str, u32)| {
+            format!("[[thresholds]]\nid = '{id}'\nmetric_name = 'm'\nkind = 'max'\nwarning = {limit}\n")
+        };
+        std::fs::write(&file, String::from_iter(limits.iter().map(table))).unwrap();
+    };
+    let limits = |node: &RunningNode| {
+        let listed = rows(&node.run(&words("thresholds --format json")));
+        Value::from_iter(
+            listed
+                .iter()
+                .map(|it| (it["id"].as_str().unwrap(), it["warning"].clone())),
+        )
+    };
+    configure(&[("changed", 1), ("same", 1)]);
+    let (node, _) = RunningNode::started(&arguments[2..], &[]);
+    for id in ["added", "changed", "own", "reloaded", "removed", "same"] {
+        node.run(&words(&format!("thresholds set {id} --metric m --max --warning 7")))
+            .output();
+    }
+    node.run(&words("thresholds remove removed")).output();
+    configure(&[("changed", 1), ("reloaded", 2), ("same", 1)]);
+    node.run(&["reload"]).output();
+
+    configure(&[("added", 2), ("changed", 2), ("same", 1)]);
+    let (node, _) = node.replace(&arguments);
+    assert_eq!(
+        limits(&node),
+        json!({"added": 2.0, "changed": 2.0, "own": 7.0, "same": 7.0})
+    );
+
+    // A threshold that has ended does not return with the earlier configuration.
+    configure(&[("changed", 1), ("same", 1)]);
+    let (node, _) = node.replace(&arguments);
+    assert_eq!(limits(&node), json!({"changed": 1.0, "own": 7.0, "same": 7.0}));
+}
+
+#[test]
 fn thresholds_judge_the_nodes_own_series() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let config = "checks.db = {command = ['true'], interval_ms = 1000}

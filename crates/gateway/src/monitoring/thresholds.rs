@@ -1,6 +1,6 @@
 //! `GET /v1/thresholds`, `PUT` and `DELETE /v1/thresholds/{id}`: the thresholds for metrics.
 //!
-//! A node checks only the metrics published on itself. A change applies to this node until it restarts, or to the mesh.
+//! A node checks only the metrics published on itself. A change applies to this node, or to the mesh.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -35,19 +35,20 @@ list_routes! {
     ///   scope?: 'node'|'config'|'mesh', series?: count, missing? too_old? overridden?: text[]}
     GET "/v1/thresholds" thresholds = list, errors BadQuery;
 
-    /// Set a threshold on this node until it restarts, or for the mesh
+    /// Set a threshold on this node, or for the mesh
+    /// A threshold of the node is stored, and ends when that of the mesh or of the configuration with its id changes.
     /// {id} text<128> - id of the rule
     /// ?mesh boolean - store it on all nodes; the same as the scope `mesh` in the body
     /// body ThresholdRule
     /// 200 ThresholdRule - the complete rule. For the mesh, it has the number of matching series, and the nodes that have not
     ///   confirmed it, or have a rule of their own with this id; `too_old` is always empty
-    PUT "/v1/thresholds/{id}" put_threshold = put, needs Define, errors BadQuery TooManyThresholds UnknownType;
+    PUT "/v1/thresholds/{id}" put_threshold = put, needs Define, errors BadQuery NotStored TooManyThresholds UnknownType;
 
     /// Remove a threshold of this node, or else of the mesh, and end its alerts
     /// {id} text<128> - id of the rule
     /// ?mesh boolean - only that of the mesh
     /// 200 {id: text, removed: boolean, missing?: text[]} - removed; for the mesh, with the nodes that have not confirmed it
-    DELETE "/v1/thresholds/{id}" delete_threshold = delete, errors BadQuery UnknownThreshold;
+    DELETE "/v1/thresholds/{id}" delete_threshold = delete, errors BadQuery NotStored UnknownThreshold;
 }
 
 #[derive(Debug, Deserialize)]
@@ -113,7 +114,7 @@ pub(crate) async fn put(
     ));
     Ok(json(&match is_for_mesh {
         true => with_status(&threshold, &api.node.internals().metric_table().confirm(id).await),
-        false => json!(threshold.rule),
+        false => stored(&api.node).await.map(|()| json!(threshold.rule))?,
     }))
 }
 
@@ -143,8 +144,18 @@ pub(crate) async fn delete(Call { api, client, query }: Call<ChangeQuery>, path:
     let mut answer = json!({"id": id, "removed": true});
     if scope == Some(ThresholdScope::Mesh) {
         answer["missing"] = json!(table.confirm(&id).await.missing);
+    } else {
+        stored(&api.node).await?;
     }
     Ok(json(&answer))
+}
+
+/// Waits until the node's own thresholds are on its disk.
+async fn stored(node: &Node) -> Result<(), Refusal> {
+    node.internals().metric_table().stored().await.map_err(|why| {
+        let words = format!("the change is in force, but not on disk, so a restart may undo it: {why}");
+        Refusal::new(Reason::NotStored, words)
+    })
 }
 
 /// The threshold of the mesh, or else the threshold that is in force at this node.

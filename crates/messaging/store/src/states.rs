@@ -20,6 +20,7 @@ const ENDPOINTS: &str = "endpoints";
 const TYPES: &str = "types";
 const NOTICES: &str = "notices";
 const SILENCES: &str = "silences";
+const THRESHOLDS: &str = "thresholds";
 const INVENTORIES: &str = "inventories";
 const REVOKED: &str = "revoked-tokens";
 const PURGED: &str = "purged";
@@ -119,6 +120,11 @@ impl StateFolder {
         Self::new(data_dir.join(SILENCES), "silences, and the tags and services of hosts")
     }
 
+    /// The folder of the thresholds that were set at this node alone.
+    pub fn thresholds(data_dir: &Path) -> Self {
+        Self::new(data_dir.join(THRESHOLDS), "thresholds of this node")
+    }
+
     /// The folder of the event types that a node knows.
     pub fn event_types(data_dir: &Path) -> Self {
         Self::new(data_dir.join(TYPES), "event types")
@@ -176,6 +182,7 @@ impl StateFolder {
             Self::event_types(data_dir),
             Self::notices(data_dir),
             Self::silences(data_dir),
+            Self::thresholds(data_dir),
             Self::inventories(data_dir),
             Self::revoked_tokens(data_dir),
             Self::purged(data_dir),

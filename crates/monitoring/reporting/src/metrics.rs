@@ -6,6 +6,7 @@
 mod alerting;
 mod log_errors;
 mod moving;
+mod stored;
 mod thresholds;
 
 use std::sync::MutexGuard;
@@ -13,13 +14,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::RegisterState;
 use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::{Draft, NodeId};
 use bellwether_text::excerpt;
 
 use self::alerting::Alerting;
-use self::thresholds::THRESHOLDS;
+pub(crate) use self::stored::StoredThresholds;
 #[doc(hidden)]
 pub use self::thresholds::ThresholdReach;
 use crate::alerts::AlertsPart;
@@ -42,15 +42,21 @@ const ANNOUNCING: TokenBucket = TokenBucket::one_in(Duration::from_millis(100), 
 
 pub(crate) type MetricsPart = Part<Metrics, AlertsPart>;
 
-/// Thresholds and series, kept while the node runs. The locks of alerts may be taken while this lock is held.
+/// Thresholds and series, kept while the node runs. The locks of alerts may be taken while `tables` is locked.
 #[derive(Debug)]
-pub(crate) struct Metrics(Mutex<Tables>);
+pub(crate) struct Metrics {
+    tables: Mutex<Tables>,
+    /// Changed only while `tables` is locked, so that it follows the engine.
+    stored: StoredThresholds,
+}
 
 #[derive(Debug)]
 struct Tables {
     of_programs: SeriesTable,
     own: SeriesTable,
     engine: ThresholdEngine,
+    /// The thresholds of the configuration, also those that are hidden or removed.
+    configured: Vec<Threshold>,
     /// The changes of the register at which the engine was given the thresholds of the mesh.
     shared_at: Option<u64>,
     alerting: Alerting,
@@ -92,23 +98,34 @@ impl MetricTable {
 }
 
 impl Metrics {
-    pub(crate) fn new(node: NodeId) -> Self {
-        Self(Mutex::new(Tables {
+    pub(crate) fn new(node: NodeId, stored: StoredThresholds) -> Self {
+        let tables = Mutex::new(Tables {
             of_programs: SeriesTable::new(MAX_SERIES),
             own: SeriesTable::new(MAX_OWN_SERIES),
             engine: ThresholdEngine::new(node),
+            configured: Vec::new(),
             shared_at: None,
             alerting: Alerting::default(),
             announcing: ANNOUNCING,
             reached: None,
-        }))
+        });
+        Self { tables, stored }
+    }
+
+    /// Stores the last changes of thresholds. Call it after the node's tasks have ended.
+    pub(crate) async fn close(&self) {
+        self.stored.close().await;
     }
 }
 
-/// Counts logged errors, and compares series with other nodes.
+/// Counts logged errors, compares series with other nodes, and stores thresholds.
 pub(crate) async fn run(node: MetricsPart) {
     node.answer_counts();
-    tokio::join!(log_errors::run(&node), moving::run(&node));
+    tokio::join!(
+        log_errors::run(&node),
+        moving::run(&node),
+        node.state.stored.keep_stored()
+    );
 }
 
 impl MetricsPart {
@@ -173,7 +190,7 @@ impl MetricsPart {
 
     /// All series with the values that are not taken yet. `then` gets each table before another value does.
     fn summaries(&self, then: fn(&mut SeriesTable)) -> Vec<(Series, Option<Summary>)> {
-        let (mut all, mut guard) = (Vec::new(), self.state.0.lock());
+        let (mut all, mut guard) = (Vec::new(), self.state.tables.lock());
         let Tables { of_programs, own, .. } = &mut *guard;
         for table in [of_programs, own] {
             all.extend(table.series(self.uptime()));
@@ -194,11 +211,11 @@ impl MetricsPart {
     }
 
     pub(crate) fn gauges(&self) -> Vec<Gauge> {
-        self.state.0.lock().of_programs.gauges(|_| true)
+        self.state.tables.lock().of_programs.gauges(|_| true)
     }
 
     pub(crate) fn gauges_refused(&self) -> u64 {
-        self.state.0.lock().of_programs.displaced
+        self.state.tables.lock().of_programs.displaced
     }
 
     fn is_enabled(&self) -> bool {
@@ -207,14 +224,8 @@ impl MetricsPart {
 
     /// Locks the tables, with the present thresholds of the mesh: these hold from the moment at which this node confirms them.
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        let (mut tables, known) = (self.state.0.lock(), self.uses.uses.read());
-        let changes = known.register().changes();
-        if tables.shared_at.replace(changes) != Some(changes) {
-            let shared = known.register().all::<Threshold>(THRESHOLDS).into_iter();
-            tables
-                .engine
-                .share(shared.filter(|(_, it)| it.rule.check().is_ok()).collect());
-        }
+        let mut tables = self.state.tables.lock();
+        self.follow_mesh(&mut tables);
         tables
     }
 }

@@ -92,7 +92,9 @@ impl ReportingNode {
                 spans,
                 parts: parts.clone(),
             };
-            State::new(Arc::new(context), settings, Records::open(disk, data_dir, is_writable))
+            let silences = Records::open(disk.clone(), data_dir, is_writable);
+            let thresholds = metrics::StoredThresholds::open(disk, data_dir, is_writable);
+            State::new(Arc::new(context), settings, silences, thresholds)
         });
         let supervisor = &state.context.supervisor;
         if settings.alerting.enabled {
@@ -166,6 +168,7 @@ impl ReportingNode {
     /// Writes what has to survive a restart and is not on disk yet. Call it after the node's tasks have ended.
     pub async fn close(node: &Self) {
         services::write_last(&node.state.services).await;
+        node.state.metrics.state.close().await;
         node.state.alerts.uses.close().await;
     }
 
@@ -195,13 +198,18 @@ impl ReportingNode {
 }
 
 impl State {
-    fn new(context: Arc<Context>, settings: &IntegrationSettings, silences: Records) -> Self {
+    fn new(
+        context: Arc<Context>,
+        settings: &IntegrationSettings,
+        silences: Records,
+        thresholds: metrics::StoredThresholds,
+    ) -> Self {
         let alerts = Part::new(&context, AlertsState::new(&settings.alerting), silences);
         let health =
             SubscriptionHealthState::new(settings.health_monitoring.rules(), settings.store_monitoring.clone());
         let health = Part::new(&context, health, alerts.clone());
-        let metrics = Part::new(&context, Metrics::new(context.id().clone()), alerts.clone());
-        metrics.apply_thresholds(&IntegrationSettings::default(), settings);
+        let metrics = Part::new(&context, Metrics::new(context.id().clone(), thresholds), alerts.clone());
+        metrics.restore_thresholds(settings);
         Self {
             reporters: Part::new(&context, Findings::default(), alerts.clone()),
             trends: Part::new(&context, TrendsState::default(), metrics.clone()),

@@ -106,7 +106,7 @@ impl Node {
     }
 
     /// Adds a threshold rule: a `MetricAlert` is published when a metric published on this node crosses the rule's
-    /// limits, and an alert is raised. A rule with the same id is replaced.
+    /// limits, and an alert is raised. A rule with the same id is replaced. The rule is not stored: add it at each start.
     ///
     /// # Errors
     /// [`AddRuleError`] if the rule is invalid, or there are 256 already.

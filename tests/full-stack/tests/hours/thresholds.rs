@@ -69,7 +69,10 @@ fn an_alert_that_outlasts_a_value_just_within_its_limit_does_not_call_it_above()
 #[test]
 fn one_alert_follows_its_series_through_silence_restarts_and_a_lost_threshold() {
     play(async |site| {
-        site.watch(2, ThresholdScope::Node, "deep depth").await;
+        // The threshold of a program is not stored.
+        let mut rule = ThresholdRule::new("deep", "depth", ThresholdKind::Max);
+        rule.critical = Some(100.0);
+        site.fleet.node(2).add_threshold(rule).unwrap();
         site.depths(2, &FULL, 1).await;
         let first = site.alert(DEEP).alert_id;
         sleep(6 * MINUTE).await;
@@ -89,6 +92,33 @@ fn one_alert_follows_its_series_through_silence_restarts_and_a_lost_threshold() 
         assert_eq!((site.alert(DEEP).alert_id, site.duty(DEEP)), (first, CALLED));
 
         site.depths(2, &EMPTY, 3).await;
+        assert_eq!(site.duty(DEEP), CLOSED);
+    });
+}
+
+#[test]
+fn a_threshold_of_one_node_outlasts_restarts_until_the_mesh_gets_a_later_one() {
+    play(async |site| {
+        let in_force = |site: &Site, host: usize| {
+            let first = site.fleet.node(host).internals().metric_table().thresholds().remove(0);
+            (first.scope, first.rule.metric_name)
+        };
+        site.watch(1, ThresholdScope::Mesh, "deep earlier").await;
+        for host in [2, 3] {
+            site.watch(host, ThresholdScope::Node, "deep depth queue=mail").await;
+            site.fleet.node(host).internals().metric_table().stored().await.unwrap();
+        }
+        site.restart(&[2]).await;
+        site.depths(2, &FULL, 1).await;
+        assert_eq!(site.duty(DEEP), CALLED);
+
+        site.kill(&[3]).await;
+        site.watch(1, ThresholdScope::Mesh, "deep later").await;
+        site.start(&[3]).await;
+        sleep(MINUTE).await;
+        for host in [2, 3] {
+            assert_eq!(in_force(site, host), (ThresholdScope::Mesh, "later".to_owned()));
+        }
         assert_eq!(site.duty(DEEP), CLOSED);
     });
 }

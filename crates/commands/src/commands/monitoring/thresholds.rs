@@ -73,7 +73,7 @@ struct Rule {
     /// Watch only series with this label; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<(String, String)>,
-    /// Store it on all nodes [default: on this node, until it stops]
+    /// Store it on all nodes [default: only on this node]
     #[arg(long)]
     mesh: bool,
     #[command(flatten)]

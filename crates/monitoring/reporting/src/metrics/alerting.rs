@@ -85,7 +85,7 @@ impl MetricsPart {
             )
             .node(NodeName::from(&key.node))
         });
-        let mut tables = self.state.0.lock();
+        let mut tables = self.state.tables.lock();
         // Describing an alert reads all its series, which a flood of crossings must not do each time.
         if tables.announcing.take(1, self.uptime())
             && let Some(problem) = problem(&tables.engine, &key, level, self.uptime())

@@ -1,4 +1,7 @@
 //! Sets, lists and deletes thresholds. Those of the mesh are records in the register of silences.
+//!
+//! A threshold that an operator sets at one node is [stored](super::stored) there. It hides the thresholds that the mesh and
+//! the configuration have under its id, until one of these changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -11,11 +14,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::alerting::scope_of;
-use super::{MetricTable, MetricsPart};
+use super::stored::OwnThreshold;
+use super::{MetricTable, MetricsPart, Tables};
 use crate::rules::threshold::{AddRuleError, MAX_RULES, Threshold, ThresholdRule, ThresholdScope};
 
 /// First part of the keys in the register.
-pub(super) const THRESHOLDS: &str = "threshold/";
+const THRESHOLDS: &str = "threshold/";
+/// Time after its start in which a node may still lack records of the mesh.
+const RECORDS_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 const COUNT: Subject<(), Counts> = Subject::new("thresholds.count", Lane::Urgent).within(Duration::from_secs(1));
 
 /// The thresholds in force at a node, by id.
@@ -87,13 +93,14 @@ impl MetricTable {
         }))
     }
 
-    /// Sets a threshold whose labels are checked. For the mesh, call [`confirm`](Self::confirm) next.
+    /// Sets a threshold whose labels are checked. For the mesh, call [`confirm`](Self::confirm) next, and otherwise
+    /// [`stored`](Self::stored).
     ///
     /// # Errors
     /// The rule is invalid, or there are too many. Nothing has changed then.
     pub fn set(&self, threshold: Threshold) -> Result<(), AddRuleError> {
         if threshold.scope != ThresholdScope::Mesh {
-            return self.node.tables().engine.add(threshold);
+            return self.node.set_own(threshold);
         }
         threshold.rule.check()?;
         let (node, id, known) = (&self.node, &threshold.rule.id, self.thresholds());
@@ -106,14 +113,24 @@ impl MetricTable {
             return Err(AddRuleError::Full);
         }
         node.uses.uses.put(&key_of(id), Some(json!(threshold)), node);
-        // Somebody has tried the threshold at this node first.
-        if known
-            .iter()
-            .any(|it| it.scope == ThresholdScope::Node && it.rule.id == *id)
+        // Somebody has tried the threshold at this node first. It ends also if the record of the mesh stays as it is.
+        let mut tables = node.tables();
+        if tables
+            .engine
+            .threshold(id)
+            .is_some_and(|it| it.scope == ThresholdScope::Node)
         {
-            node.tables().engine.remove(id);
+            node.end_own(&mut tables, id);
         }
         Ok(())
+    }
+
+    /// Waits until the changes of this node's own thresholds are on its disk.
+    ///
+    /// # Errors
+    /// Why they are not. They are in force, and the node goes on trying.
+    pub async fn stored(&self) -> Result<(), String> {
+        self.node.state.stored.stored().await
     }
 
     /// Deletes a threshold of the mesh. Call [`confirm`](Self::confirm) next.
@@ -148,15 +165,21 @@ impl MetricTable {
 }
 
 impl MetricsPart {
+    /// Adds the threshold of a program. It is not stored, or it would outlast its removal from the program.
     pub(crate) fn add_threshold(&self, rule: ThresholdRule) -> Result<(), AddRuleError> {
+        let id = rule.id.clone();
         let scope = ThresholdScope::Node;
-        self.tables().engine.add(Threshold { rule, scope })
+        let mut tables = self.tables();
+        tables.engine.add(Threshold { rule, scope })?;
+        self.state.stored.put(&id, None, self);
+        Ok(())
     }
 
     /// A threshold of the mesh with that id takes over, with the alerts.
     pub(crate) fn remove_threshold(&self, id: &str) -> bool {
         let mut tables = self.tables();
         let existed = tables.engine.remove(id).is_some();
+        self.state.stored.put(id, None, self);
         if tables.engine.threshold(id).is_none() {
             self.table().end_alerts_of(id);
         }
@@ -173,6 +196,27 @@ impl MetricsPart {
         own.map(|threshold| threshold.rule).collect()
     }
 
+    /// Puts in force the thresholds of the configuration, and the stored thresholds. Call it once, at the start.
+    pub(crate) fn restore_thresholds(&self, settings: &IntegrationSettings) {
+        // Not `tables()`: the stored thresholds have to be in force before they are compared with those of the mesh.
+        let mut tables = self.state.tables.lock();
+        tables.configured = configured(settings);
+        for threshold in configured(settings) {
+            tables.add_checked(threshold);
+        }
+        for (id, own) in self.state.stored.all() {
+            if own.configured == tables.configured(&id) {
+                tables.add_checked(own.threshold);
+            } else {
+                tracing::info!(
+                    threshold = id,
+                    "a change of the configuration ends a threshold of this node"
+                );
+                self.state.stored.put(&id, None, self);
+            }
+        }
+    }
+
     /// Applies the differences between two configurations. Thresholds that were set at run time stay, unless the newer
     /// configuration changes one with the same id.
     pub(crate) fn apply_thresholds(&self, old: &IntegrationSettings, new: &IntegrationSettings) {
@@ -183,11 +227,75 @@ impl MetricsPart {
         {
             self.remove_threshold(&gone.rule.id);
         }
-        for threshold in new.into_iter().filter(|it| !old.contains(it)) {
-            // A configuration that has passed its check has no invalid rule.
-            if let Err(err) = self.tables().engine.add(threshold) {
-                tracing::warn!(%err, "threshold rule ignored");
+        let mut tables = self.tables();
+        for threshold in new.iter().filter(|it| !old.contains(it)) {
+            self.state.stored.put(&threshold.rule.id, None, self);
+            tables.add_checked(threshold.clone());
+        }
+        tables.configured = new;
+    }
+
+    /// Gives the engine the present thresholds of the mesh, and ends the stored thresholds that would hide a later one.
+    pub(super) fn follow_mesh(&self, tables: &mut Tables) {
+        let known = self.uses.uses.read();
+        let changes = known.register().changes();
+        if tables.shared_at.replace(changes) == Some(changes) {
+            return;
+        }
+        let mut shared = BTreeMap::from_iter(known.register().all::<Threshold>(THRESHOLDS));
+        shared.retain(|_, it| it.rule.check().is_ok());
+        let version_of = |id: &String| Some((id.clone(), known.register().record(&key_of(id))?.version));
+        let versions = BTreeMap::from_iter(shared.keys().filter_map(version_of));
+        drop(known);
+        tables.engine.share(shared);
+        if versions.is_empty() {
+            return;
+        }
+        for (id, own) in self.state.stored.all() {
+            if versions.get(&id).is_some_and(|version| *version > own.mesh_version) {
+                tracing::info!(
+                    threshold = id,
+                    "a later threshold of the mesh ends a threshold of this node"
+                );
+                self.end_own(tables, &id);
             }
+        }
+    }
+
+    fn set_own(&self, threshold: Threshold) -> Result<(), AddRuleError> {
+        let id = threshold.rule.id.clone();
+        let mesh_version = self.hidden_version(&id);
+        let mut tables = self.tables();
+        tables.engine.add(threshold.clone())?;
+        let own = OwnThreshold {
+            threshold,
+            configured: tables.configured(&id),
+            mesh_version,
+        };
+        self.state.stored.put(&id, Some(own), self);
+        Ok(())
+    }
+
+    /// The last version of the mesh's record that is older than a threshold that is set now.
+    fn hidden_version(&self, id: &str) -> u64 {
+        let is_apart = self.mesh().is_some_and(|mesh| !mesh.has_joined() || mesh.is_cut_off());
+        let may_be_behind = is_apart || self.uptime() < RECORDS_KNOWN_WITHIN;
+        // A version is at least the time of its change. The clocks decide only about records that this node cannot know.
+        let by_clock = match may_be_behind {
+            true => u64::try_from(self.now().as_millis() - 1).unwrap_or(0),
+            false => 0,
+        };
+        let known = self.uses.uses.read();
+        let record = known.register().record(&key_of(id));
+        record.map_or(0, |record| record.version).max(by_clock)
+    }
+
+    /// Ends a threshold that was set at this node. The configuration's applies again, as it would after a restart.
+    fn end_own(&self, tables: &mut Tables, id: &str) {
+        self.state.stored.put(id, None, self);
+        match tables.configured(id) {
+            Some(configured) => tables.add_checked(configured),
+            None => drop(tables.engine.remove(id)),
         }
     }
 
@@ -220,6 +328,20 @@ impl MetricsPart {
                 },
             )
         }))
+    }
+}
+
+impl Tables {
+    fn configured(&self, id: &str) -> Option<Threshold> {
+        self.configured.iter().find(|it| it.rule.id == id).cloned()
+    }
+
+    /// Adds a threshold that has passed its check before. Only the limit on their number can refuse it.
+    fn add_checked(&mut self, threshold: Threshold) {
+        let id = threshold.rule.id.clone();
+        if let Err(err) = self.engine.add(threshold) {
+            tracing::warn!(threshold = id, %err, "threshold rule ignored");
+        }
     }
 }
 

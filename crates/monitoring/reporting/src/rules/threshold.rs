@@ -61,7 +61,7 @@ impl From<StoredThreshold> for Threshold {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ThresholdScope {
-    /// At one node, until that stops.
+    /// At one node, where an operator or a program has set it.
     Node,
     /// At one node, whose configuration has it.
     Config,
