@@ -173,7 +173,10 @@ async fn the_survivor_of_three_has_one_alert_until_the_others_are_forgotten() {
         Vec::from_iter(open.as_array().unwrap().iter().map(|alert| alert["key"].clone()))
     };
     eventually("a reports itself", async || keys().await == ["node_failure:a"]).await;
-    assert_eq!(a.run("forget --down").await.stdout.trim(), "forgotten: b, c");
+    a.run("forget --down")
+        .await
+        .expect(1, &["reaches 0 other members", "--force"]);
+    assert_eq!(a.run("forget --down --force").await.stdout.trim(), "forgotten: b, c");
     eventually("the alert ends", async || keys().await.is_empty()).await;
 }
 

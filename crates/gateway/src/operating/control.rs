@@ -72,6 +72,7 @@ list_routes! {
     /// Forget all members of this zone that are down, or another zone
     /// With `down`, members that have stopped cleanly stay, and ephemeral members need no forgetting.
     /// ?down boolean - the members of this zone that are down
+    /// ?force boolean - with `down`: also if this node reaches no other, or more members are down than run
     /// ?zone text (nyc1) - instead of `down`: a zone that has stopped or is unreachable, with all its hosts
     /// 200 {forgotten: {node: text, home_of: text[], left_behind?: Kept[]}[]} - each with the streams that only it can
     ///   serve, and its work
@@ -329,13 +330,17 @@ fn not_forgotten(err: ForgetError) -> Refusal {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ForgetQuery {
     down: Option<String>,
+    force: Option<String>,
     zone: Option<String>,
 }
 
 pub(crate) async fn forget_down(Call { api, client, query }: Call<ForgetQuery>) -> Result<Response, Refusal> {
     client.may_administer()?;
+    let is_forced = query_flag("force", query.force.as_deref())?;
     let down = match (query_flag("down", query.down.as_deref())?, query.zone) {
-        (true, None) => api.node.forget_down().await,
+        (true, None) if is_forced => api.node.forget_down_by_force().await.map_err(not_forgotten)?,
+        (true, None) => api.node.forget_down().await.map_err(not_forgotten)?,
+        (false, _) if is_forced => return Err(Refusal::bad_query("`force` is only for `down`")),
         (false, Some(zone)) => {
             let zone = ZoneName::new(&zone).map_err(|err| Refusal::bad_query(format!("`zone`: {err}")))?;
             let hosts = api.node.forget_zone(&zone).await.map_err(not_forgotten)?;

@@ -242,7 +242,7 @@ async fn no_operation_that_changes_something_lacks_a_record() {
     host.join().unwrap();
     let refused = auditor.client.call("DELETE /v1/members").await;
     refused.expect_error("400 bad_query", "?down");
-    let request = "DELETE /v1/members?down";
+    let request = "DELETE /v1/members?down&force";
     eventually("it is forgotten", async || {
         auditor.call(request).await["forgotten"] == json!([{"node": "dead", "home_of": []}])
     })

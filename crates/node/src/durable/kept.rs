@@ -99,6 +99,18 @@ impl Kept {
         Self::of_work(item, Fate::Stays, words)
     }
 
+    /// Its fate at a node that reaches no other, from which nothing moves.
+    fn without_peers(self) -> Self {
+        if self.fate != Fate::Moves {
+            return self;
+        }
+        Self {
+            words: format!("{}, but this node reaches no other", self.words),
+            fate: Fate::Blocks,
+            ..self
+        }
+    }
+
     /// A stream or a feed, after the node has gone with it.
     fn left(self) -> Self {
         let Self { kind, name, .. } = &self;
@@ -165,7 +177,11 @@ impl Node {
             .own_work(Counted::Waiting)
             .into_iter()
             .filter_map(|item| self.fate_of(&item));
-        self.kept_data().chain(work).collect()
+        let all = self.kept_data().chain(work);
+        match self.is_alone() {
+            true => all.map(Kept::without_peers).collect(),
+            false => all.collect(),
+        }
     }
 
     /// The streams and feeds that a node takes along that stops for good, or is ephemeral.

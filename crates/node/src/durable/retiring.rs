@@ -51,8 +51,8 @@ impl Drop for Attempt<'_> {
 /// # Retire
 impl Node {
     /// Passes the streams and copies of this node to others, and waits while its jobs get done. Then it makes the coming
-    /// [stop](Self::leave) one for good, like [`forget_members`](Self::forget_members). A node that reaches no member does
-    /// only that. After the stop, [`left_behind`](Self::left_behind) names what it has taken along.
+    /// [stop](Self::leave) one for good, like [`forget_members`](Self::forget_members). A node that reaches no member can
+    /// pass on nothing. After the stop, [`left_behind`](Self::left_behind) names what it has taken along.
     ///
     /// If the future is dropped, the node goes on as a member. What has moved stays where it is.
     ///
@@ -72,16 +72,17 @@ impl Node {
 
     fn retire_if(&self, is_forced: bool) -> BoxFuture<'_, Result<(), RetireError>> {
         Box::pin(async move {
-            let Some(mesh) = self.mesh() else { return Ok(()) };
             // A second caller must not end the attempt of the first one.
             let _turn = self.durable().retiring_turn.acquire().await;
+            let mut blocking = self.check_retiring();
+            blocking.retain(|kept| kept.fate == Fate::Blocks);
+            if !blocking.is_empty() && !is_forced {
+                return Err(RetireError::Blocked(blocking));
+            }
+            let Some(mesh) = self.mesh() else { return Ok(()) };
             let _attempt = Attempt(mesh);
-            if !self.is_alone() {
-                let mut blocking = self.check_retiring();
-                blocking.retain(|kept| kept.fate == Fate::Blocks);
-                if !blocking.is_empty() && !is_forced {
-                    return Err(RetireError::Blocked(blocking));
-                }
+            let gives_up_at_once = is_forced && self.is_alone();
+            if !gives_up_at_once {
                 mesh.announce_parting(Parting::Retires, None).await;
                 let stuck = self.pass_on(is_forced).await;
                 if !stuck.is_empty() && !is_forced {

@@ -35,15 +35,30 @@ impl Node {
     }
 
     /// [Forgets](Self::forget) all lasting members of this node's zone that are down. Returns these, each with the work that
-    /// only it had. Members that have stopped cleanly stay. To a node that is cut off, all others are down.
-    pub async fn forget_down(&self) -> BTreeMap<NodeId, Vec<Kept>> {
+    /// only it had. Members that have stopped cleanly stay.
+    ///
+    /// # Errors
+    /// [`ForgetError::MayBeCutOff`] if this node reaches no other, or more members are down than run; nothing has changed.
+    pub async fn forget_down(&self) -> Result<BTreeMap<NodeId, Vec<Kept>>, ForgetError> {
+        self.forget_down_if(false).await
+    }
+
+    /// Like [`forget_down`](Self::forget_down), also at a node that may be cut off. To such a node, all others are down.
+    ///
+    /// # Errors
+    /// None at present.
+    pub async fn forget_down_by_force(&self) -> Result<BTreeMap<NodeId, Vec<Kept>>, ForgetError> {
+        self.forget_down_if(true).await
+    }
+
+    async fn forget_down_if(&self, is_forced: bool) -> Result<BTreeMap<NodeId, Vec<Kept>>, ForgetError> {
         let Some(mesh) = self.mesh() else {
-            return BTreeMap::new();
+            return Ok(BTreeMap::new());
         };
-        let forgotten = mesh.forget_down().await.into_iter();
-        forgotten
+        let forgotten = mesh.forget_down(is_forced).await?.into_iter();
+        Ok(forgotten
             .map(|member| (member.clone(), hooks::on_forgotten(self, &member)))
-            .collect()
+            .collect())
     }
 
     /// [Forgets](Self::forget) another zone that has stopped or is unreachable, with all its hosts. Returns these, each with

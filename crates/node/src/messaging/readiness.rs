@@ -116,7 +116,7 @@ fn of_members(missing: &[MissingMember]) -> String {
         named.push(format!("and {} more", missing.len() - MAX_NAMED));
     }
     format!(
-        "this node remembers members that have not left ({}); to go on without them, run `bellwether leave --forget`, and \
+        "this node remembers members that have not left ({}); to go on without them, run `bellwether leave --forget --force`, and \
          start it again without seeds",
         named.join(", ")
     )

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::alerts::{Level, Severity};
+use bellwether::members::ForgetError;
 use bellwether::streams::{StreamName, StreamSettings};
 use bellwether::{Delivery, Instance, Pattern, ReplayFrom, Subscription};
 use bellwether_full_stack::net::{Condition, Hosts, Impairment};
@@ -243,7 +244,7 @@ async fn six_hosts_that_are_lost_together_page_once_until_all_are_back_or_forgot
     }
     assert_eq!(pager.after(&fleet, CALM_WITHIN).await, ["nodes_lost:mesh"]);
     assert_eq!(fleet.open_alerts(1).len(), 5, "{:?}", fleet.open_alerts(1));
-    let forgotten = fleet.node(12).forget_down().await;
+    let forgotten = fleet.node(12).forget_down().await.unwrap();
     assert_eq!(Vec::from_iter(forgotten.into_keys()), [5, 6, 7, 9].map(id));
     assert_eq!(pager.after(&fleet, CALM_WITHIN).await, ["nodes_lost:mesh"]);
     fleet.has_no_alert();
@@ -255,7 +256,12 @@ async fn one_command_ends_the_alerts_about_most_of_a_fleet() {
     let (mut fleet, mut pager) = (Fleet::of(&[""; 10]).await, Pager::default());
     fleet.lose_power(&Vec::from_iter(4..=10)).await;
     assert_eq!(pager.after(&fleet, SIX_MINUTES).await, ["node_cut_off:n1,n2,n3"]);
-    assert_eq!(fleet.node(2).forget_down().await.len(), 7);
+    let refused = fleet.node(2).forget_down().await;
+    assert!(
+        matches!(refused, Err(ForgetError::MayBeCutOff { reached: 2, down: 7 })),
+        "{refused:?}"
+    );
+    assert_eq!(fleet.node(2).forget_down_by_force().await.unwrap().len(), 7);
     assert_eq!(pager.after(&fleet, CALM_WITHIN).await.len(), 1);
     fleet.has_no_alert();
     assert_eq!(fleet.node(3).internals().missing_nodes(), []);

@@ -198,7 +198,7 @@ async fn a_member_that_a_restarted_node_cannot_reach_is_listed_as_down() {
     sleep(2 * HEALED_WITHIN).await;
     let lives = fleet.node(3).member_lives().into_iter().map(|member| member.life);
     assert_eq!(Vec::from_iter(lives), [Life::Down, Life::Alive, Life::Alive]);
-    assert!(fleet.node(3).forget_down().await.is_empty(), "others reach it");
+    assert!(fleet.node(3).forget_down().await.unwrap().is_empty(), "others reach it");
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bellwether::members::{KeptKind, RetireError};
+use bellwether::members::{ForgetError, KeptKind, RetireError};
 use bellwether::streams::{StreamInfo, WhenDone};
 use bellwether::work::{GroupBegin, GroupName, GroupSettings};
 use bellwether::{Delivery, Node};
@@ -340,6 +340,32 @@ async fn a_node_does_not_retire_with_a_dead_letter_of_a_stream() {
             false => node.retire().await.unwrap(),
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_gives_up_neither_its_stream_nor_its_members_without_force() {
+    let fleet = Fleet::of(&[""; 4]).await;
+    let node = fleet.node(1);
+    Ledger::create(node, "orders", Copies::Chosen(0)).await;
+    fleet.cut(&[1], &[2, 3, 4]);
+    fleet.cut(&[4], &[2, 3]);
+    sleep(HEALED_WITHIN).await;
+
+    let Err(RetireError::Blocked(kept)) = node.retire().await else {
+        panic!("it retires with the only copy of a stream");
+    };
+    assert!(kept.len() == 1 && kept[0].kind == KeptKind::Stream, "{kept:?}");
+    let refused = node.forget_down().await;
+    assert!(
+        matches!(refused, Err(ForgetError::MayBeCutOff { reached: 0, down: 3 })),
+        "{refused:?}"
+    );
+    assert_eq!(node.member_lives().len(), 4);
+
+    node.forget(&id(4)).await.unwrap();
+    node.retire_by_force().await.unwrap();
+    // It is cut off, too, but keeps nothing.
+    fleet.node(4).retire().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

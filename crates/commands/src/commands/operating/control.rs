@@ -85,6 +85,9 @@ pub(crate) struct Forget {
     /// Forget all members of the node's zone that are down
     #[arg(long, conflicts_with = "member")]
     down: bool,
+    /// With --down: also if the node reaches no other, or more members are down than run
+    #[arg(long, requires = "down", conflicts_with_all = ["member", "zone"])]
+    force: bool,
     /// Forget another zone, with all its hosts
     #[arg(long, value_name = "ZONE", conflicts_with_all = ["member", "down"])]
     zone: Option<ZoneName>,
@@ -181,10 +184,11 @@ fn check(node: &NodeOptions) -> Result<(), Failure> {
 impl Forget {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let Some(member) = self.member else {
-            let query = self
-                .zone
-                .as_ref()
-                .map_or("down".to_owned(), |zone| format!("zone={zone}"));
+            let query = match &self.zone {
+                Some(zone) => format!("zone={zone}"),
+                None if self.force => "down&force".to_owned(),
+                None => "down".to_owned(),
+            };
             let answer = self.node.ask(Method::Delete, &format!("/v1/members?{query}"), "")?;
             let AllForgotten { forgotten } = answer.parse()?;
             forgotten.iter().for_each(Forgotten::warn_of_losses);

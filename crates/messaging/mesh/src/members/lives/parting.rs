@@ -40,6 +40,17 @@ pub enum ForgetError {
         /// The member.
         node: NodeId,
     },
+    /// The members that are down may be running, and this node may be the one that is cut off.
+    #[error(
+        "this node reaches {reached} other members of its zone, and {down} are down: they may be running without it. Run the \
+         command at one of them. If they are gone for good, add `--force`, or forget each by its name"
+    )]
+    MayBeCutOff {
+        /// Number of the other members of its zone that this node reaches.
+        reached: usize,
+        /// Number of members that would have been forgotten.
+        down: usize,
+    },
     /// No zone has this name.
     #[error("`{zone}` is no zone of the mesh: `bellwether members` lists them")]
     UnknownZone {
@@ -231,26 +242,35 @@ impl Mesh {
     }
 
     /// Gives up all lasting members of this zone that are down. Returns their names.
-    pub async fn forget_down(&self) -> Vec<NodeId> {
+    ///
+    /// # Errors
+    /// [`ForgetError::MayBeCutOff`], unless it `is_forced`.
+    pub async fn forget_down(&self, is_forced: bool) -> Result<Vec<NodeId>, ForgetError> {
+        let is_near = |member: &MemberLife| {
+            let zones = member.zone.as_ref().zip(self.zone());
+            zones.is_none_or(|(theirs, own)| theirs == own)
+        };
         // Before the first join, the remembered members may all be running.
         let mut down = if self.has_joined() {
             self.lives()
         } else {
             self.witnessed_lives()
         };
-        down.retain(|member| {
-            let is_near = member
-                .zone
-                .as_ref()
-                .zip(self.zone())
-                .is_none_or(|(theirs, own)| theirs == own);
-            member.life == Life::Down && !member.is_ephemeral && is_near
-        });
+        down.retain(|member| member.life == Life::Down && !member.is_ephemeral && is_near(member));
+        let mut others = self.lives();
+        others.retain(|member| member.life.runs() && member.node != self.shared.own.node);
+        let reached = others.iter().filter(|member| is_near(member)).count();
+        // From the smaller side of a cut, the healthy rest of the mesh looks just like lost hosts.
+        let may_be_cut_off = others.is_empty() || down.len() > reached + 1;
+        if may_be_cut_off && !down.is_empty() && !is_forced {
+            let down = down.len();
+            return Err(ForgetError::MayBeCutOff { reached, down });
+        }
         let notice = |member: &MemberLife| notice_about(member, Parting::Forgotten, self, None);
         let notices = down.iter().map(|member| (member.node.clone(), Some(notice(member))));
         self.tell(notices.collect(), |_| true).await;
         self.shared.drop_parted();
-        down.into_iter().map(|member| member.node).collect()
+        Ok(down.into_iter().map(|member| member.node).collect())
     }
 
     /// Gives up a member that has stopped or is down. Succeeds if that was done before.
