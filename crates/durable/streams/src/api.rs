@@ -53,14 +53,16 @@ impl Streams {
     /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new. A node
     /// that is ephemeral, retires or cannot write creates it on another one.
     ///
+    /// It never lowers the number of copies, which an operator may have raised: [`set_with`](Self::set_with) does.
+    ///
     /// All nodes can use it then. Messages that are published on its topics from then on are added to it.
     ///
     /// # Errors
     /// [`SetStreamError`]; nothing has changed.
     pub async fn set(&self, name: &StreamName, settings: StreamSettings) -> Result<bool, SetStreamError> {
         let wanted = Wanted {
+            keeps: Keeps::never_fewer_copies(&settings),
             settings: with_names(settings),
-            keeps: Keeps::default(),
             has_default_copies: false,
         };
         Ok(self.0.router.set(name, wanted, NewHome::Here).await?.is_new)
@@ -79,6 +81,7 @@ impl Streams {
     ) -> Result<bool, SetStreamError> {
         let options = SetOptions {
             home: Some(home.clone()),
+            keeps: Keeps::never_fewer_copies(&settings),
             ..SetOptions::default()
         };
         Ok(self.set_with(name, settings, options).await?.is_new)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bellwether::processes::{ProcessSettings, Step};
-use bellwether::streams::{Keeps, StreamName};
+use bellwether::streams::{Keeps, SetOptions, StreamName};
 use bellwether_full_stack::workloads::Copies;
 use bellwether_store::recorded_disk::DiskFault;
 use tokio::time::sleep;
@@ -103,7 +103,7 @@ async fn a_process_follows_the_copies_of_its_stream_until_somebody_chooses_its_o
         let set_copies = async |name: &StreamName, copies: usize| {
             let mut settings = streams.get(name).unwrap().settings;
             (settings.copies, settings.process) = (copies, None);
-            streams.set(name, settings).await.unwrap();
+            streams.set_with(name, settings, SetOptions::default()).await.unwrap();
             sleep(HEALED_WITHIN).await;
         };
         for name in &names {

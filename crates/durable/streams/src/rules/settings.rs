@@ -103,6 +103,9 @@ pub enum WhenDone {
 pub struct Keeps {
     /// [`StreamSettings::copies`]
     pub copies: bool,
+    /// [`StreamSettings::copies`], if the stream has more than the new settings
+    #[serde(skip_serializing_if = "is_default")]
+    pub more_copies: bool,
     /// [`StreamSettings::max_messages_per_topic`]
     pub max_messages_per_topic: bool,
     /// [`StreamSettings::when_full`]
@@ -113,7 +116,7 @@ impl Keeps {
     /// Gives `settings` the values that stay as they were `before`.
     #[doc(hidden)]
     pub fn apply(self, settings: &mut StreamSettings, before: &StreamSettings) {
-        if self.copies {
+        if self.keeps_copies(settings, before) {
             settings.copies = before.copies;
         }
         if self.max_messages_per_topic {
@@ -121,6 +124,21 @@ impl Keeps {
         }
         if self.when_full {
             settings.when_full = before.when_full;
+        }
+    }
+
+    /// Whether a stream keeps the copies that it had `before`, in place of those in the `wanted` settings.
+    pub(crate) fn keeps_copies(self, wanted: &StreamSettings, before: &StreamSettings) -> bool {
+        self.copies || (self.more_copies && before.copies > wanted.copies)
+    }
+
+    /// Keeps the copies of a stream unless `wanted` has more.
+    pub(crate) fn never_fewer_copies(wanted: &StreamSettings) -> Self {
+        Self {
+            // No copies is also what settings have whose author has not chosen a number.
+            copies: wanted.copies == 0,
+            more_copies: true,
+            ..Self::default()
         }
     }
 }

@@ -57,7 +57,8 @@ impl Serving {
                 Some(known) => {
                     let stream = self.open(&known).await?;
                     let mut next = known.changed(Some(settings.clone()));
-                    next.has_default_copies &= wanted.keeps.copies;
+                    let keeps_copies = |before| wanted.keeps.keeps_copies(&wanted.settings, before);
+                    next.has_default_copies &= before.as_ref().is_some_and(keeps_copies);
                     let is_same = next.settings == before && next.has_default_copies == known.has_default_copies;
                     is_same || stream.change(next).await?
                 }

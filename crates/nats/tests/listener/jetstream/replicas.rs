@@ -1,6 +1,6 @@
 //! Streams with copies on other nodes.
 
-use bellwether::streams::StreamName;
+use bellwether::streams::{SetOptions, StreamName};
 use bellwether_tests::json::AssertHas;
 use serde_json::{Value, json};
 
@@ -42,7 +42,10 @@ async fn replicas_are_the_home_and_its_copies() {
     let mut settings = streams.get(&orders).unwrap().settings;
     assert_eq!(settings.copies, 2);
     settings.copies = 1;
-    streams.set(&orders, settings).await.unwrap();
+    streams
+        .set_with(&orders, settings, SetOptions::default())
+        .await
+        .unwrap();
     let mut config = wire.ask("STREAM.INFO.ORDERS", &Value::Null).await["config"].take();
     config.assert_has(json!({"num_replicas": 2}));
     config["metadata"]["home"] = "c".into();

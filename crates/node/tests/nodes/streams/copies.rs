@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bellwether::streams::{
-    Append, AppendError, Expect, MoveError, ReadStream, SetStreamError, StreamError, StreamName, StreamSettings,
+    Append, AppendError, Expect, MoveError, ReadStream, SetOptions, SetStreamError, StreamError, StreamName,
+    StreamSettings,
 };
 use bellwether::work::{GroupBegin, GroupName, GroupSettings};
 use bellwether::{Node, NodeId};
@@ -17,6 +18,15 @@ pub(crate) fn with_copies(copies: usize) -> StreamSettings {
     let mut settings = settings();
     settings.copies = copies;
     settings
+}
+
+/// Gives the stream fewer copies, which `Streams::set` never does.
+pub(crate) async fn lower_copies(node: &Node, copies: usize) -> Result<(), SetStreamError> {
+    let streams = node.streams();
+    streams
+        .set_with(&orders(), with_copies(copies), SetOptions::default())
+        .await
+        .map(drop)
 }
 
 /// Waits until a node knows that the stream has this many holders, and returns them.
@@ -199,7 +209,7 @@ async fn a_holder_takes_over_a_stream_whose_messages_are_all_removed() {
     soon("the move", b.streams().move_lost_to(&orders(), b.id()))
         .await
         .unwrap();
-    b.streams().set(&orders(), with_copies(0)).await.unwrap();
+    lower_copies(&b, 0).await.unwrap();
     assert_eq!(append(&b, "two", Expect::Any).await.unwrap(), 2);
     b.shutdown().await;
 }
@@ -308,9 +318,26 @@ async fn without_its_copies_a_stream_is_read_but_takes_nothing() {
 
     b.shutdown().await;
     c.shutdown().await;
-    a.streams().set(&orders(), with_copies(0)).await.unwrap();
+    lower_copies(&a, 0).await.unwrap();
     assert_eq!(append(&a, "alone", Expect::Any).await.unwrap(), 4);
     a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_program_that_sets_its_stream_again_never_lowers_the_copies() {
+    let lab = Lab::default();
+    let [a, b, _c] = lab.three_embedded().await;
+    a.streams().set(&orders(), with_copies(1)).await.unwrap();
+    for (turn, (node, copies)) in [(&a, 2), (&a, 0), (&b, 1), (&b, 0)].into_iter().enumerate() {
+        let mut settings = with_copies(copies);
+        settings.max_messages = Some(100 + turn as u64);
+        match turn {
+            3 => node.streams().set_on(b.id(), &orders(), settings).await.unwrap(),
+            _ => node.streams().set(&orders(), settings).await.unwrap(),
+        };
+        let now = a.streams().get(&orders()).unwrap().settings;
+        assert_eq!((now.copies, now.max_messages), (2, Some(100 + turn as u64)));
+    }
 }
 
 #[tokio::test]

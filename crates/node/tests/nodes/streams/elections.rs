@@ -7,7 +7,7 @@ use bellwether::streams::{Append, AppendError, Expect, MoveError, ReadStream, St
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::embedded::*;
 
-use crate::streams::copies::{billing, folder_of, lose, set_billing, wait_until_gone, with_copies};
+use crate::streams::copies::{billing, folder_of, lose, lower_copies, set_billing, wait_until_gone, with_copies};
 use crate::streams::of_the_mesh::{INSTANCE, append, next, orders, read};
 
 /// Starts a node that may vote. Without a drain timeout, it stops like one that crashes: it hands nothing over.
@@ -125,7 +125,7 @@ async fn without_a_majority_pages_are_served_but_not_the_present() {
     // Another home may have given the topic this version.
     let refused = append(&a, "two", Expect::Version(2)).await.unwrap_err();
     assert!(matches!(refused, AppendError::TooFewCopies(_)), "{refused}");
-    assert!(streams.set(&name, with_copies(0)).await.is_err());
+    assert!(lower_copies(&a, 0).await.is_err());
     assert_eq!(streams.get(&name).unwrap().voters.len(), 3, "it drops no voter");
 
     let c = voter(&lab, "c", &[&a]).await;
@@ -263,7 +263,7 @@ async fn a_stream_gets_and_loses_its_voters_with_its_copies_and_moves_to_any_nod
         .unwrap();
     append(&a, "three", Expect::Version(2)).await.unwrap();
 
-    a.streams().set(&orders(), with_copies(1)).await.unwrap();
+    lower_copies(&a, 1).await.unwrap();
     assert_eq!(settled(&plain, "").await.holders.len(), 1);
     lose(&lab, b).await;
     wait_until_gone(&a, "b").await;
