@@ -49,6 +49,9 @@ async def main():
     refused = await publish("orders.new", b"5", Nats_Expected_Last_Subject_Sequence=str(number))
     assert refused["error"]["err_code"] == 10071, refused
     await ask("STREAM.INFO.ORDERS")
+    await ask("STREAM.INFO.ALERTS", fails=True)
+    pager = {"durable_name": "pager", "ack_policy": "explicit"}
+    await ask("CONSUMER.CREATE.ALERTS.pager", {"stream_name": "ALERTS", "config": pager})
     await ask("STREAM.INFO.ALERTS")
     await ask("STREAM.NAMES", {"subject": "orders.new"})
     await ask("STREAM.LIST")

@@ -199,6 +199,8 @@ impl Call {
             Kind::StreamCreate | Kind::StreamUpdate => self.set_view().await,
             Kind::StreamInfo => match self.stream()? {
                 Stream::Home(home) => self.home_info(&home.name, &read(&self.payload)?).await,
+                // A program that finds no stream creates its own, which then takes the place of the instance.
+                Stream::View(view) if !self.is_in_use(&view) => Err(ApiError::STREAM_NOT_FOUND),
                 Stream::View(view) => self.view_info(&view).await,
             },
             Kind::StreamDelete => self.delete_stream().await.inspect(|_| self.release_stream()),

@@ -63,6 +63,12 @@ impl Call {
         Ok(info)
     }
 
+    /// Whether a client has created a view, or it has a consumer. Work groups of other protocols count, because some libraries
+    /// ask for the stream before they bind to its consumer.
+    pub(in crate::jetstream) fn is_in_use(&self, view: &Arc<View>) -> bool {
+        !self.server.is_unused(view) || !self.all_consumers(&Stream::View(view.clone())).is_empty()
+    }
+
     /// The response to a request for the state of a view.
     pub(in crate::jetstream) async fn view_info(&self, view: &Arc<View>) -> Result<Value, ApiError> {
         let node = &self.server.node;

@@ -1,6 +1,7 @@
 //! Subjects and the names of streams are those that clients have chosen.
 
-use bellwether::Instance;
+use bellwether::work::{GroupName, GroupSettings};
+use bellwether::{Instance, Pattern};
 use bellwether_tests::embedded::wait_until_linked;
 use serde_json::{Value, json};
 
@@ -10,6 +11,32 @@ use crate::wire::Wire;
 
 async fn names(wire: &mut Wire, request: Value) -> Value {
     wire.ask("STREAM.NAMES", &request).await["streams"].take()
+}
+
+#[tokio::test]
+async fn an_instance_is_found_as_a_stream_only_while_it_has_a_consumer() {
+    let server = TestServer::single().await;
+    let mut wire = asking(&server).await;
+    for name in ["EVENTS", "METRICS", "ALERTS"] {
+        wire.expect_error(&format!("STREAM.INFO.{name}"), &Value::Null, 10059)
+            .await;
+    }
+    let config = json!({"config": {"durable_name": "pager", "ack_policy": "explicit"}});
+    wire.ask("CONSUMER.CREATE.ALERTS.pager", &config).await;
+    let archive = GroupSettings::new(Instance::Events, [Pattern::new("orders:*").unwrap()]);
+    server
+        .node
+        .set_group(&GroupName::new("archive").unwrap(), archive)
+        .unwrap();
+    for name in ["EVENTS", "ALERTS"] {
+        let info = wire.ask(&format!("STREAM.INFO.{name}"), &Value::Null).await;
+        assert_eq!(info["state"]["consumer_count"], 1, "{info}");
+    }
+    wire.ask("CONSUMER.DELETE.ALERTS.pager", &Value::Null).await;
+    for name in ["METRICS", "ALERTS"] {
+        wire.expect_error(&format!("STREAM.INFO.{name}"), &Value::Null, 10059)
+            .await;
+    }
 }
 
 #[tokio::test]

@@ -84,8 +84,13 @@ async fn a_client_sees_and_creates_only_what_it_may() {
     ] {
         wire.expect_error(request, &payload, 403).await;
     }
+    // Without a consumer, the instance is not found as a stream.
+    let archive = GroupName::new("archive").unwrap();
+    let settings = GroupSettings::new(Instance::Events, [Pattern::new("archived").unwrap()]);
+    server.node.set_group(&archive, settings).unwrap();
     let info = wire.ask("STREAM.INFO.EVENTS", &Value::Null).await;
     assert_eq!(info["state"]["messages"], 0, "{info}");
+    server.node.delete_group(&archive);
     // With 404, the client would take the message for missing.
     wire.request("$JS.API.DIRECT.GET.EVENTS.events.secrets.1", "").await;
     wire.expect_status("403 ").await;
