@@ -25,6 +25,7 @@ pub(crate) mod view;
 pub(crate) mod advisories;
 pub(crate) mod api;
 pub(crate) mod awaited;
+pub(crate) mod backup;
 pub(crate) mod consumer;
 pub(crate) mod moving;
 pub(crate) mod readers;

@@ -38,6 +38,7 @@ mod connection;
 mod listener;
 mod server_context;
 
+pub use self::jetstream::backup::keep_consumers;
 pub use self::listener::{BindError, Nats, NatsSettings, ServeError};
 pub use self::operation::{Operation, Publish};
 pub use self::parser::{MAX_CONNECT_BYTES, MAX_CONTROL_LINE_BYTES, ParseError, Parsed, parse};

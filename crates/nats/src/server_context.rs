@@ -11,13 +11,13 @@ use bellwether::{Node, Timestamp};
 use bellwether_access::Access;
 use bellwether_delivery::LogThrottle;
 use bellwether_mesh::StoredRegister;
-use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::jetstream::advisories::DeliveriesWatched;
 use crate::jetstream::awaited::Awaited;
 use crate::jetstream::definitions::Definitions;
+use crate::jetstream::exchange;
 use crate::jetstream::home::HomeCache;
 use crate::jetstream::readers::Readers;
 use crate::jetstream::stream::Stream;
@@ -61,15 +61,10 @@ impl ServerContext {
         local: SocketAddr,
         urls: watch::Receiver<Urls>,
     ) -> Self {
-        let folder = StateFolder::nats(node.data_dir(), node.id());
         Self {
             names: AtomicU64::new(0),
             random: RandomState::default(),
-            definitions: StoredRegister::new(
-                Definitions::new(node.id().clone()),
-                node.internals().disk().clone(),
-                folder,
-            ),
+            definitions: exchange::new_register(&node),
             naming: match settings.own_subjects {
                 true => Naming::Own,
                 false => Naming::Instances,

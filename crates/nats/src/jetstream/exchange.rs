@@ -2,12 +2,14 @@
 //! While no client uses JetStream, nothing is published.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{NodeId, Timestamp};
-use bellwether_mesh::RegisterState;
+use bellwether::{Node, NodeId, Timestamp};
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, Summary, TICK};
 use bellwether_mesh::records::listing::Listing;
+use bellwether_mesh::{RegisterState, StoredRegister};
+use bellwether_store::states::StateFolder;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +17,19 @@ use crate::jetstream::advisories::advise_max_deliveries;
 use crate::jetstream::definitions::{Consumer, Definitions};
 use crate::jetstream::view::keep_on_disk;
 use crate::server_context::ServerContext;
+
+/// The definitions of a node, as it shares them.
+struct Shared<'a>(&'a StoredRegister<Definitions>);
+
+/// Creates the definitions of a node, which are empty until they are loaded.
+pub(crate) fn new_register(node: &Node) -> Arc<StoredRegister<Definitions>> {
+    let folder = StateFolder::nats(node.data_dir(), node.id());
+    StoredRegister::new(
+        Definitions::new(node.id().clone()),
+        node.internals().disk().clone(),
+        folder,
+    )
+}
 
 /// Reads the definitions that earlier epochs of the node have stored.
 pub(crate) fn load(server: &ServerContext) {
@@ -27,43 +42,52 @@ pub(crate) fn load(server: &ServerContext) {
     }
 }
 
-/// Keeps the definitions the same as on other nodes, and on disk, until `stop` is cancelled.
+/// Keeps the definitions of a listener, and acts on them, until `stop` is cancelled.
 pub(crate) async fn run(server: &ServerContext, stop: &CancellationToken) {
-    let sharing = async {
-        // A node without a secret has no mesh.
-        if let Some(mesh) = server.node.internals().mesh() {
-            mesh.share(server).await;
-        }
-    };
     tokio::join!(
-        stop.run_until_cancelled(sharing),
+        share_and_store(&server.node, &server.definitions, stop),
         stop.run_until_cancelled(delete_unused(server)),
         stop.run_until_cancelled(keep_on_disk(server)),
         stop.run_until_cancelled(advise_max_deliveries(server)),
-        server.definitions.keep_stored(stop)
     );
 }
 
-impl SharedRecords for ServerContext {
+/// Keeps the definitions the same as on other nodes, and on disk, until `stop` is cancelled.
+pub(super) async fn share_and_store(
+    node: &Node,
+    definitions: &Arc<StoredRegister<Definitions>>,
+    stop: &CancellationToken,
+) {
+    let sharing = async {
+        // A node without a secret has no mesh.
+        if let Some(mesh) = node.internals().mesh() {
+            mesh.share(&Shared(definitions)).await;
+        }
+    };
+    tokio::join!(stop.run_until_cancelled(sharing), definitions.keep_stored(stop));
+}
+
+impl SharedRecords for Shared<'_> {
     const TOPIC: &'static str = "$bw:nats_streams";
     const EVENT: &'static str = "nats_streams_known";
 
     fn summary(&self) -> Summary {
-        self.definitions.summary()
+        self.0.summary()
     }
 
     fn list(&self, listing: &mut Listing<'_>) {
-        self.definitions.list(listing);
+        self.0.list(listing);
     }
 
     fn learn_part(&self, part: &mut Part) {
-        self.change_definitions(|definitions| definitions.learn(part.take(Definitions::LIST)));
+        self.0.write().learn(part.take(Definitions::LIST));
+        self.0.notify();
     }
 
     async fn changed(&self, mut parts: Parts) -> Vec<Part> {
-        let mut changes = self.definitions.changes();
+        let mut changes = self.0.changes();
         loop {
-            let unsent = self.definitions.write().take_unsent();
+            let unsent = self.0.write().take_unsent();
             if !unsent.is_empty() {
                 parts.add(Definitions::LIST, unsent);
                 return parts.finish();
@@ -143,10 +167,9 @@ async fn is_used(server: &ServerContext, consumer: &Consumer, members: &BTreeSet
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::Arc;
 
     use bellwether::work::{Answer, GroupName, GroupSettings};
-    use bellwether::{Draft, Instance, Node, Pattern, Timestamp, Topic};
+    use bellwether::{Draft, Instance, Pattern, Timestamp, Topic};
     use bellwether_access::Access;
     use tokio::sync::watch;
 

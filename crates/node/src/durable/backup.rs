@@ -125,7 +125,7 @@ impl SavedType {
 }
 
 impl Node {
-    /// The configurations of the NATS consumers of a stream. Empty if this node serves no NATS clients.
+    /// The configurations of the NATS consumers of a stream. Empty in a program that embeds a node, and does not keep them.
     fn consumers_of(&self, stream: &StreamName) -> Vec<Value> {
         let views = self.streams().views();
         views.map(|views| views.consumers_of(stream)).unwrap_or_default()

@@ -252,10 +252,43 @@ fn clients_see_the_same_after_a_restore() {
         assert_eq!(nats.consume(&name, "billing:eu"), "two");
     }
 
-    let without_nats = on(&RunningNode::start(), &format!("restore {}", file.display()));
-    let named = [
-        "left out: the NATS consumer `billing:eu` of `PAYMENTS`",
-        "left out: the NATS consumer `watcher` of `EVENTS`",
-    ];
-    without_nats.expect(0, &named);
+    // A node without a NATS listener restores the consumers, too.
+    let without_nats = RunningNode::start();
+    let restored = on(&without_nats, &format!("restore {}", file.display()));
+    assert!(
+        restored.code == Some(0) && !restored.stderr.contains("left out"),
+        "{restored:?}"
+    );
+    let address = without_nats.lab.any_port().to_string();
+    let (with_listener, _) = without_nats.replace(&["--name", "a", "--nats", &address]);
+    let mut nats = Nats::connect(&with_listener);
+    for consumer in ["PAYMENTS.billing:eu", "EVENTS.watcher"] {
+        assert_eq!(
+            nats.api(&format!("CONSUMER.INFO.{consumer}"), "")["config"]["description"],
+            "kept"
+        );
+    }
+}
+
+#[test]
+fn a_backup_at_a_node_without_a_nats_listener_has_the_consumers() {
+    let mesh = Lab::default();
+    let secret = [("SECRET_KEY_BASE", mesh.secret())];
+    let listen = mesh.any_port().to_string();
+    let arguments = ["--name", "a", "--listen", &listen, "--nats", &listen];
+    let (a, _) = RunningNode::in_lab(Lab::default(), &arguments, &secret);
+    let arguments = ["--name", "b", "--listen", &listen, "--seed", a.field("mesh")];
+    let (b, _) = RunningNode::in_lab(Lab::default(), &arguments, &secret);
+    Nats::connect(&a).create_consumer("EVENTS", "watcher", "events.visits");
+    eventually(|| match get(&b, "groups") {
+        groups if groups[0]["group"] == "watcher" => Ok(()),
+        groups => Err(format!("b has not learned of the consumer: {groups}")),
+    });
+    let file = mesh.folder().join("all");
+    on(&b, &format!("backup {}", file.display())).output();
+
+    let other = with_nats(Lab::default());
+    on(&other, &format!("restore {}", file.display())).output();
+    let info = Nats::connect(&other).api("CONSUMER.INFO.EVENTS.watcher", "");
+    assert_eq!(info["config"]["description"], "kept");
 }

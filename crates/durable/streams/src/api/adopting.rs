@@ -41,7 +41,7 @@ impl Streams {
         self.views().ok_or(AdoptError::NoListener)?.adopt(name.clone()).await
     }
 
-    /// The listener for NATS clients, if the node has one.
+    /// What knows the views and consumers of NATS clients, if the node's program keeps them.
     #[doc(hidden)]
     pub fn views(&self) -> Option<Arc<dyn Views>> {
         self.0.views.lock().as_ref().and_then(Weak::upgrade)

@@ -221,7 +221,7 @@ pub enum MoveError {
 #[non_exhaustive]
 pub enum AdoptError {
     /// The node does not know the views.
-    #[error("this node serves no NATS clients, and does not know their streams: ask a node that runs with `--nats`")]
+    #[error("this node serves no NATS clients: ask a node that runs with `--nats`")]
     NoListener,
     /// It is not possible at present, or not with this stream, for this reason.
     #[error("the stream was not adopted: {0}")]

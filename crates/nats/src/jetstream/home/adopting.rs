@@ -15,9 +15,8 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::config::HomeConfig;
-use super::home_name;
 use crate::jetstream::api::{GroupConsumer, StreamConsumer};
-use crate::jetstream::definitions::Consumer;
+use crate::jetstream::backup;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::View;
 use crate::server_context::ServerContext;
@@ -41,25 +40,13 @@ struct OldGroup {
     after: GroupSettings,
 }
 
-/// Whether a consumer belongs to a stream. The consumer has the name that NATS clients use, which the mesh may have shortened.
-fn is_of(consumer: &Consumer, stream: &StreamName) -> bool {
-    home_name(&consumer.stream).as_ref() == Some(stream)
-}
-
 impl Views for ServerContext {
     fn consumers_of(&self, stream: &StreamName) -> Vec<Value> {
-        let definitions = self.definitions();
-        let own = definitions.consumers().filter(|known| is_of(known, stream));
-        own.map(|known| json!(known)).collect()
+        backup::consumers_of(&self.definitions(), stream)
     }
 
     fn restore_consumers(&self, stream: &StreamName, consumers: Vec<Value>) {
-        let consumers = consumers.into_iter().map(serde_json::from_value::<Consumer>);
-        for consumer in consumers.flatten().filter(|saved| is_of(saved, stream)) {
-            if let Err(err) = self.change_definitions(|known| known.set_consumer(&consumer, Timestamp::now())) {
-                tracing::warn!(%stream, consumer = consumer.name, ?err, "a consumer is restored only as a work group: create it again");
-            }
-        }
+        self.change_definitions(|known| backup::restore_consumers(known, stream, consumers, |_| true));
     }
 
     fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>> {

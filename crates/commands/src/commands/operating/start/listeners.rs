@@ -8,7 +8,7 @@ use bellwether::config::NatsAdvertise;
 use bellwether::{Config, Node};
 use bellwether_access::{Access, TokenKeys};
 use bellwether_gateway::{Control, Gateway};
-use bellwether_nats::{Nats, NatsSettings};
+use bellwether_nats::{Nats, NatsSettings, keep_consumers};
 use bellwether_outside::Endpoints;
 use rustls::ServerConfig;
 use tokio::sync::{oneshot, watch};
@@ -138,16 +138,20 @@ impl Listeners {
         access.block_where(node.alerts().team().block_check());
         let sharing = node.internals().share_revoked_tokens(access.clone());
         let nats = async {
+            let has_listener = nats.is_some();
             if let Some(nats) = nats {
                 nats.serve(node.clone(), access.clone(), leaving).await?;
             }
             // The receiver is gone if the node did not stop cleanly.
             let _ = clients_moved.send(());
+            if !has_listener {
+                keep_consumers(node.clone(), stop.clone()).await;
+            }
             anyhow::Ok(())
         };
         let http = async {
             match gateway.map(|gateway| gateway.with_endpoints(endpoints)) {
-                Some(gateway) => gateway.serve(node.clone(), access.clone(), stop).await?,
+                Some(gateway) => gateway.serve(node.clone(), access.clone(), stop.clone()).await?,
                 // Without HTTP there is nothing to serve here, but the other listeners run until `stop` is cancelled.
                 None => stop.cancelled().await,
             }
