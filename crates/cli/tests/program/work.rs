@@ -78,6 +78,18 @@ fn the_exit_code_of_a_command_is_the_answer() {
 }
 
 #[test]
+fn an_idle_worker_waits_for_the_retry_of_its_failed_job() {
+    let node = RunningNode::start();
+    node.run(&words("groups set mail events letters:* --max-deliveries 2"))
+        .output();
+    node.run(&words("pub events letters:new hello")).output();
+    // The pause before the second delivery is longer than the idle time.
+    let script = "echo $BELLWETHER_DELIVERY; exit 1";
+    let worked = node.run(&["work", "mail", "--command", script, "--idle", "700ms"]);
+    assert_eq!(worked.output(), "1\n2\n");
+}
+
+#[test]
 fn work_that_waits_for_a_lost_node_does_not_end_as_if_all_were_done() {
     let node = RunningNode::start();
     let topics = ["events", "letters:*", "--command", "cat", "--jobs", "2", "--idle", "3s"];

@@ -124,7 +124,7 @@ struct Set {
     /// Messages of one node that workers have without an answer at most [default: 1000]
     #[arg(long, value_name = "N")]
     max_unacknowledged: Option<u32>,
-    /// Pauses before the second, third, … delivery, such as `1s,10s,5m`; the last one repeats; `none`: no pause
+    /// Pauses before the second, third, … delivery, such as `1s,10s,5m`; the last one repeats; `none`: the worker chooses
     #[arg(long, value_name = "DURATIONS", value_parser = delays)]
     retry_delays: Option<Value>,
     /// Work on messages with the same key one after the other: `level:N` of the topic or `header:NAME`; `none`: at once

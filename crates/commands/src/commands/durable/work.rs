@@ -2,6 +2,7 @@
 
 mod job_command;
 mod job_source;
+mod retries;
 
 use std::io::IsTerminal;
 use std::pin::pin;
@@ -17,6 +18,7 @@ use tokio::time::interval;
 
 use self::job_command::JobCommand;
 use self::job_source::JobSource;
+use self::retries::Retries;
 use crate::arguments;
 use crate::ask::NodeOptions;
 use crate::commands::durable::groups::unknown_group;
@@ -61,7 +63,7 @@ pub(crate) struct Work {
     /// Exit after this many messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
-    /// Exit when there was no message for this long
+    /// Exit when there was no message for this long, and no message that has failed here waits for its retry
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     idle: Option<Duration>,
     #[command(flatten)]
@@ -73,18 +75,28 @@ pub(crate) struct Work {
 enum JobAnswer {
     Done,
     Retry(Duration),
-    /// The job is handed out again at once, with the reason in case that it becomes a dead letter.
+    /// The job is handed out again after a pause that grows, with the reason in case that it becomes a dead letter.
     Failed(String),
     GiveUp(String),
 }
 
 impl JobAnswer {
-    fn give(self, job: Job) {
+    /// Answers the job of a worker, and tells the source when the job will return.
+    async fn give(self, job: Job, worker: &mut Worker, source: &JobSource) {
         match self {
-            Self::Done => job.done(),
-            Self::Retry(after) => job.retry(after),
-            Self::Failed(reason) => job.retry_because(Duration::ZERO, &reason),
-            Self::GiveUp(reason) => job.give_up(&reason),
+            Self::Done => source.answer(worker, None, || job.done()),
+            Self::GiveUp(reason) => source.answer(worker, None, || job.give_up(&reason)),
+            Self::Retry(after) => {
+                let settings = while_working(&job, source.retries.settings()).await;
+                let returns_after = settings.returns_after(job.delivery(), after);
+                source.answer(worker, returns_after, || job.retry(after));
+            }
+            Self::Failed(reason) => {
+                let settings = while_working(&job, source.retries.settings()).await;
+                let after = settings.delay_after_failure(job.delivery());
+                let returns_after = settings.returns_after(job.delivery(), after);
+                source.answer(worker, returns_after, || job.retry_because(after, &reason));
+            }
         }
     }
 }
@@ -93,7 +105,6 @@ impl Work {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let topics = pairs(&self.topics).map_err(arguments::error)?;
         print_warnings(topics.iter().filter_map(|(_, pattern)| pattern.wildcard_warning()));
-        let source = Arc::new(JobSource::new(self.count, self.idle));
         let is_lasting = self.count.is_none() && self.idle.is_none();
         self.node.with_lasting_client(is_lasting, async |client| {
             let open = async |client: &Client| {
@@ -104,6 +115,8 @@ impl Work {
             for _ in 1..self.jobs {
                 workers.push(open(&client).await?);
             }
+            let retries = Retries::new(client.clone(), self.group.clone());
+            let source = Arc::new(JobSource::new(self.count, self.idle, retries));
             print_stderr(format_args!("working on `{}`", self.group));
             match &self.command {
                 None => self.ask(workers.remove(0), &source).await,
@@ -137,7 +150,7 @@ impl Work {
                     Err(words) => print_stderr(words),
                 }
             };
-            source.answer(&worker, || answer.give(job));
+            answer.give(job, &mut worker, source).await;
         }
         worker.close().await;
         Ok(())
@@ -215,7 +228,7 @@ async fn run_each(mut worker: Worker, command: JobCommand, source: Arc<JobSource
         match source.next(&mut worker).await {
             Ok(Some(job)) => {
                 let answer = while_working(&job, command.run(&job)).await;
-                source.answer(&worker, || answer.give(job));
+                answer.give(job, &mut worker, &source).await;
             }
             Ok(None) => break Ok(()),
             Err(err) => break Err(err),

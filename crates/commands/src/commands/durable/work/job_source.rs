@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use bellwether::work::MAX_ACK_WAIT;
 use bellwether_client::{Job, WorkItem, Worker};
 use bellwether_lock::Mutex;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::retries::Retries;
 use crate::failure::{Failure, print_stderr};
 
 /// Ends all workers together: after a number of jobs, when there was none for some time, or when it is stopped.
 #[derive(Debug)]
 pub(super) struct JobSource {
+    pub(super) retries: Retries,
     idle: Option<Duration>,
     stop: CancellationToken,
     state: Mutex<State>,
@@ -23,15 +26,16 @@ struct State {
     remaining: u64,
     /// Jobs without an answer.
     busy: usize,
-    /// When the last one came or was answered.
+    /// When the last job came or was answered, or when the last retry is due if that is later.
     last: Instant,
     /// Why the connection to the node is lost, until it is back.
     lost: Option<String>,
 }
 
 impl JobSource {
-    pub(super) fn new(count: Option<u64>, idle: Option<Duration>) -> Self {
+    pub(super) fn new(count: Option<u64>, idle: Option<Duration>, retries: Retries) -> Self {
         Self {
+            retries,
             idle,
             stop: CancellationToken::new(),
             state: Mutex::new(State {
@@ -68,19 +72,23 @@ impl JobSource {
         };
         if job.is_some() {
             let mut state = self.state.lock();
-            (state.busy, state.last) = (state.busy + 1, Instant::now());
+            state.busy += 1;
+            state.last = state.last.max(Instant::now());
         }
         Ok(job)
     }
 
-    /// Answers the job of a worker.
-    pub(super) fn answer(&self, worker: &Worker, give: impl FnOnce()) {
+    /// Answers the job of a worker. If the job `returns_after` a pause, the idle time begins only then.
+    pub(super) fn answer(&self, worker: &Worker, returns_after: Option<Duration>, give: impl FnOnce()) {
         let mut state = self.state.lock();
         if self.is_stopped() || state.remaining == 0 {
             worker.finish();
         }
         give();
-        (state.busy, state.last) = (state.busy.saturating_sub(1), Instant::now());
+        state.busy = state.busy.saturating_sub(1);
+        // The node shortens a longer pause.
+        let pause = returns_after.unwrap_or_default().min(MAX_ACK_WAIT);
+        state.last = state.last.max(Instant::now() + pause);
     }
 
     async fn wait(&self, worker: &mut Worker) -> Result<Option<Job>, Failure> {
