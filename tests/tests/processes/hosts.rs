@@ -203,7 +203,13 @@ async fn every_answer_about_all_nodes_names_a_stopped_member_until_it_is_forgott
             web1.run(line).await.expect(0, &[]);
         }
         let looked_back = web1.run("sub events * --since 8h --until now").await;
-        assert_eq!(looked_back.code, Some(i32::from(is_member)), "{}", looked_back.stderr);
+        // Its message is missing either way: at first it cannot be asked, and then there is a gap.
+        assert_eq!(looked_back.code, Some(1), "{looked_back:?}");
+        assert_eq!(
+            looked_back.stdout.contains("could not be asked: web2"),
+            is_member,
+            "{looked_back:?}"
+        );
         for path in ["/v1/groups/mail", "/v1/keys", "/v1/services"] {
             let answer = web1.client().await.get(path).await.json().to_string();
             assert_eq!(answer.contains("web2"), is_member, "{path}: {answer}");

@@ -80,6 +80,40 @@ fn a_period_ends_with_the_retained_messages_and_fails_if_a_node_could_not_be_ask
 }
 
 #[test]
+fn a_period_with_a_hole_fails() {
+    let expired = GAP.replace("slow_subscriber", "backlog_overrun");
+    let purged = GAP.replace("slow_subscriber", "purged");
+    let ended_cleanly = ENDED.replace("true", "false");
+    // The first message is from 2026-11-21.
+    for (period, notice, code) in [
+        ("--since 2026-11-01 --until now", expired.as_str(), 1),
+        ("--since 2026-11-01 --until now", ENDED, 1),
+        ("--since 2026-11-01 --until now", &ended_cleanly, 0),
+        ("--since 2026-11-01 --until now", &purged, 0),
+        ("--since 2026-11-01 --until 2026-11-10", &expired, 0),
+        ("--until now", &expired, 0),
+        ("--until now", GAP, 1),
+    ] {
+        let lines = [
+            LIVE.to_owned(),
+            message(1),
+            notice.to_owned(),
+            REPLAYED.replace(r#""c""#, ""),
+        ];
+        let (url, script) = FakeNode::run(move |listener| {
+            let (_, mut connection) = begin_stream(listener);
+            for line in lines {
+                stream_event(&mut connection, None, &line);
+            }
+            connection
+        });
+        let run = sub(&url, &format!("alerts t {period}"));
+        let _connection = script.join().unwrap();
+        assert_eq!(run.code, Some(code), "{period}, {notice}: {run:?}");
+    }
+}
+
+#[test]
 fn text_is_one_line_per_message_without_colour_in_a_pipe() {
     let (url, script) = FakeNode::run(|listener| {
         let (_, mut connection) = begin_stream(listener);

@@ -61,7 +61,8 @@ impl Subscribe {
             name_strangers(&client, self.filter.origins()).await;
             if let Some(until) = self.until {
                 let subscriptions = self.open_each(&client).await?;
-                return retained::print(self.printer(format), subscriptions, until).await;
+                let from = self.from.clone();
+                return retained::print(self.printer(format), subscriptions, from, until).await;
             }
             let opened = self.open(&client, self.patterns.clone()).await;
             let mut subscription = opened.map_err(|err| self.subscribe_failure(err))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use bellwether_client::{Client, Cursor, Delivery, Item, Subscription};
+use bellwether_client::{Beginning, Client, Cursor, Delivery, Item, Subscription};
 use bellwether_message::{Instance, Pattern, Timestamp};
 use bytes::Bytes;
 use tokio::task::JoinSet;
@@ -37,11 +37,20 @@ impl Subscribe {
 }
 
 /// Prints the retained messages that these subscriptions, one for each instance, return. Exit code 1 if a node could
-/// not be asked.
-pub(super) async fn print(printer: Printer, subscriptions: Vec<Subscription>, until: End) -> Result<(), Failure> {
+/// not be asked, or messages of the period are missing.
+pub(super) async fn print(
+    printer: Printer,
+    subscriptions: Vec<Subscription>,
+    from: Option<Beginning>,
+    until: End,
+) -> Result<(), Failure> {
     let mut reader = Reader {
         until: Until::new(until, Timestamp::now()),
         has_cursors: subscriptions.len() == 1,
+        has_beginning: matches!(
+            from,
+            Some(Beginning::Time(_) | Beginning::After(_) | Beginning::Cursor(_))
+        ),
         is_complete: true,
         is_loss_known: false,
         printer,
@@ -79,7 +88,9 @@ struct Reader {
     until: Until,
     /// Whether to print resume tokens. Each belongs to one subscription, and is no position in the others.
     has_cursors: bool,
-    /// Whether all nodes have returned what they retain.
+    /// Whether the period has a beginning of its own, and not that of what the nodes retain.
+    has_beginning: bool,
+    /// Whether all nodes have answered, and nothing of the period is missing.
     is_complete: bool,
     /// Whether the loss of the node was reported. All subscriptions lose it together.
     is_loss_known: bool,
@@ -128,10 +139,28 @@ impl Reader {
                     self.printer.print(Some(Delivery::Live(live)), &json, cursor)?;
                     return Ok(None);
                 }
-                Some(notice) if self.until.includes(&notice) => self.printer.print(Some(notice), &json, cursor)?,
+                Some(notice) if self.until.includes(&notice) => {
+                    self.is_complete &= !self.is_hole(&notice);
+                    self.printer.print(Some(notice), &json, cursor)?;
+                }
                 Some(_) => {}
             }
         }
         Ok(None)
+    }
+
+    /// Whether a notice says that messages may be missing that were asked for. Without a beginning, only the retained
+    /// messages were asked for, and not those that have expired or ended with their node.
+    fn is_hole(&self, notice: &Delivery) -> bool {
+        match notice {
+            Delivery::Gap(gap) => match &*gap.cause {
+                // Somebody has deleted them on purpose.
+                "purged" => false,
+                "backlog_overrun" | "restarted" => self.has_beginning,
+                _ => true,
+            },
+            Delivery::EpochEnded(ended) => self.has_beginning && ended.tail_unknown,
+            _ => false,
+        }
     }
 }
