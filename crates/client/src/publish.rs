@@ -42,7 +42,8 @@ pub struct Published {
     /// Boxed, to keep [`PublishError`] small.
     #[serde(default)]
     pub(crate) unreached: Option<Box<Unreached>>,
-    /// Says why a message that looks like an alert, a metric or a health report has no effect.
+    /// Says why a message that looks like an alert, a metric or a health report has no effect. If all had to
+    /// confirm, also that the topic has no subscriber.
     #[serde(default)]
     pub warning: Option<String>,
 }

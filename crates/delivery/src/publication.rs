@@ -10,6 +10,7 @@ use bellwether::look_alike_warning;
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched};
 use bellwether::streams::APPENDED_AS;
+use bellwether::work::GroupSettings;
 use bellwether::{Confirm, Draft, Instance, MessageId, Node, Timestamp, Topic};
 use bellwether_access::{Caller, Session};
 use serde_json::value::RawValue;
@@ -26,6 +27,8 @@ const MAX_JSON_DEPTH: usize = 120;
 
 const NOT_JOINED: &str =
     "this node has not joined its mesh yet, so other hosts do not have the message; `bellwether doctor` says why";
+const NO_SUBSCRIBER: &str =
+    "no subscriber, stream or work group is known for this topic, so none has received the message";
 
 /// A message, its instance, and the options of its publisher.
 #[derive(Debug, Clone)]
@@ -162,17 +165,36 @@ impl Publication {
         on_published: &(dyn Fn(&MessageId) + Sync),
     ) -> Result<PublishReceipt, Refusal> {
         let change = node.internals().change_by(self.instance, &self.draft);
+        let lacks_subscriber = || self.assurance.confirm == Confirm::All && !self.has_receiver(node);
+        // Asked before and after: a subscriber may leave with the message, or become known with the confirmations.
+        let had_no_subscriber = lacks_subscriber();
         let mut receipt = self.publish_searched(searched, node, session, on_published).await?;
         let is_alone = !receipt.duplicate
             && node
                 .internals()
                 .mesh()
                 .is_some_and(|mesh| !mesh.has_joined() && mesh.living().len() == 1);
-        receipt.warning = look_alike_warning(self.instance, &self.draft).or(is_alone.then_some(NOT_JOINED));
+        let is_confirmed_now = receipt.is_confirmed && receipt.id.is_some() && !receipt.duplicate;
+        let is_unheard = is_confirmed_now && had_no_subscriber && lacks_subscriber();
+        receipt.warning = look_alike_warning(self.instance, &self.draft)
+            .or(is_alone.then_some(NOT_JOINED))
+            .or(is_unheard.then_some(NO_SUBSCRIBER));
         if let Some(change) = change.filter(|_| !receipt.duplicate) {
             node.internals().audit(session.caller().name(), *change);
         }
         Ok(receipt)
+    }
+
+    /// Whether a subscription, a stream or a work group is known to take the message.
+    fn has_receiver(&self, node: &Node) -> bool {
+        let topic = canonical_topic(self.instance, &self.draft.topic);
+        let is_job_of = |group: &GroupSettings| {
+            let takes_topic = group.patterns.iter().any(|pattern| pattern.receives(topic.as_str()));
+            group.stream.is_none() && group.instance == self.instance && takes_topic
+        };
+        node.internals().has_responder(self.instance, &topic)
+            || node.streams().stream_of(self.instance, &topic).is_some()
+            || node.groups().values().any(is_job_of)
     }
 
     async fn publish_searched(

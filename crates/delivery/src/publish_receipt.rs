@@ -22,7 +22,8 @@ pub struct PublishReceipt {
     /// Whether an earlier attempt had published the message, so that this attempt did nothing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
-    /// Says why a message that looks like an alert, a metric or a health report has no effect.
+    /// Says why a message that looks like an alert, a metric or a health report has no effect, or that nobody
+    /// has received it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<&'static str>,
     /// Whether the publisher knows that everything it asked for has happened. False if peers have not confirmed in

@@ -71,6 +71,29 @@ async fn a_confirmed_publish_reports_which_peers_hold_the_message() {
 }
 
 #[tokio::test]
+async fn a_publisher_that_waits_for_all_is_told_if_nobody_gets_its_message() {
+    let lab = Lab::default();
+    let [a, b] = lab.two().await;
+    let _near = a.client().await.subscribe(&["events/near"]).await;
+    let _far = b.client().await.subscribe(&["events/far"]).await;
+    for line in [
+        "groups set mail events letters",
+        "streams create orders events orders --home b",
+    ] {
+        a.run(line).await.expect(0, &[]);
+    }
+    for topic in ["near", "far", "letters", "orders", "nobody"] {
+        let published = a.run(&format!("pub events {topic} x --confirm all")).await;
+        assert_eq!(published.code, Some(0), "{published:?}");
+        assert_eq!(
+            published.stderr.contains("no subscriber"),
+            topic == "nobody",
+            "{topic}: {published:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_publisher_is_told_of_hosts_whose_new_subscribers_are_unknown() {
     let lab = Lab::default();
     let [a, _b, c] = lab.three().await;

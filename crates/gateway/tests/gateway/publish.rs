@@ -148,10 +148,12 @@ async fn a_publisher_chooses_which_peers_must_confirm() {
     let (server, mut client) = TestServer::with_client().await;
     let epoch = server.node.epoch();
     let all = json!({"confirmed": 0, "required": 0, "peers": []});
+    let warning = "no subscriber, stream or work group is known for this topic, so none has received the message";
+    let unheard = with(json!({"warning": warning}), &all);
     for (query, status, seq, confirmation) in [
         ("confirm=none", 202, 1, &json!({})),
         ("confirm=local&wait=true", 200, 2, &json!({})),
-        ("confirm=all&confirm_within=1&wait=false", 200, 3, &all),
+        ("confirm=all&confirm_within=1&wait=false", 200, 3, &unheard),
         ("confirm=0&wait=5", 200, 4, &all),
     ] {
         let publish = format!("POST /v1/publish/alerts/t?{query} x");

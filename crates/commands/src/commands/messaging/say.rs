@@ -48,7 +48,9 @@ impl Say {
                 (Format::Text, Ok(published)) => output::print(published.id.to_string())?,
                 (Format::Text, Err(_)) => {}
             }
-            print_warnings(unreached_warning(&sent.published?));
+            let published = sent.published?;
+            print_warnings(unreached_warning(&published));
+            print_warnings(published.warning);
             Ok(())
         })
     }
