@@ -1,21 +1,20 @@
-"""Reads messages as the programs of deploy/pipelines do, which no package registry has.
+"""Reads messages as Redpanda Connect does, which no package registry has.
 
 Usage: pipelines.py NATS-URL FILE COUNT
 
 The components and fields of the file must be documented ones. The input is read with the requests that Redpanda Connect
-4.93 and Vector 0.57 send for it. The output fails once, and the message must come again.
+4.93 sends for it. The output fails once, and the message must come again.
 """
 
 import asyncio
 import json
 import pathlib
 import sys
-import tomllib
 
 import nats
 import yaml
 
-# The fields that the pages of the two programs list, as far as the examples need them.
+# The fields that the pages of the program list, as far as the examples need them.
 CONNECT = {
     "nats_jetstream": {"urls", "stream", "durable", "bind", "subject", "ack_wait"},
     "broker": {"pattern", "outputs"},
@@ -24,11 +23,6 @@ CONNECT = {
     "redpanda": {"seed_brokers", "topic", "key"},
     "amqp_0_9": {"urls", "exchange", "key"},
     "mqtt": {"urls", "client_id", "topic", "qos"},
-}
-VECTOR = {
-    "nats": {"url", "connection_name", "subject", "jetstream"},
-    "file": {"inputs", "path", "encoding"},
-    "http": {"inputs", "uri", "encoding"},
 }
 
 
@@ -53,21 +47,9 @@ def read_connect(path):
     return source["stream"], source["durable"]
 
 
-def read_vector(path):
-    """Returns the stream and the consumer of a configuration of Vector."""
-    config = tomllib.loads(path.read_text())
-    assert config.keys() == {"sources", "sinks"}
-    for name, component in [*config["sources"].items(), *config["sinks"].items()]:
-        unknown = component.keys() - VECTOR[component["type"]] - {"type"}
-        assert not unknown, f"{name}: {unknown}"
-        assert all(source in config["sources"] for source in component.get("inputs", []))
-    (source,) = config["sources"].values()
-    return source["jetstream"]["stream"], source["jetstream"]["consumer"]
-
-
 async def main(url, file, count):
     path = pathlib.Path(file)
-    stream, consumer = (read_vector if path.suffix == ".toml" else read_connect)(path)
+    stream, consumer = read_connect(path)
     client = await nats.connect(url)
     jetstream = client.jetstream()
     info = await jetstream.consumer_info(stream, consumer)

@@ -1,4 +1,4 @@
-//! The configurations of `deploy/pipelines`, with which other programs copy messages to other systems.
+//! The configuration in `deploy/pipelines`, with which Redpanda Connect copies messages to other systems.
 
 use std::path::Path;
 
@@ -14,19 +14,12 @@ async fn the_programs_read_each_message_of_a_work_group_until_it_is_written() {
     let lab = Lab::default();
     let node = lab.node("a").with_nats().start().await;
     let mut client = node.client().await;
-    for file in ["redpanda-connect.yaml", "vector.toml"] {
-        for arguments in ["groups set archive events orders:*", "groups delete archive"] {
-            node.run(arguments).await.expect(0, &[]);
-            if arguments.contains("delete") {
-                continue;
-            }
-            for order in 0..3 {
-                client
-                    .publish("events", "orders:new", format!("{{\"order\":{order}}}"))
-                    .await;
-            }
-            let path = Path::new(FOLDER).join(file);
-            python("pipelines.py", &[&url(&node), path.to_str().expect("UTF-8"), "3"]).await;
-        }
+    node.run("groups set archive events orders:*").await.expect(0, &[]);
+    for order in 0..3 {
+        client
+            .publish("events", "orders:new", format!("{{\"order\":{order}}}"))
+            .await;
     }
+    let path = Path::new(FOLDER).join("redpanda-connect.yaml");
+    python("pipelines.py", &[&url(&node), path.to_str().expect("UTF-8"), "3"]).await;
 }
