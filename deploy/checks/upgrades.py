@@ -18,6 +18,7 @@ import yaml
 
 RELEASES = subprocess.check_output(["scripts/earlier", "--list", "all"], text=True).split()
 CHART = "deploy/helm/bellwether"
+STATEFULSET = "deploy/kubernetes/statefulset"
 # Fields of a workload that Kubernetes refuses to change.
 IMMUTABLE = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
 # Seconds that a stopping node may need for its clients, after the drain.
@@ -86,21 +87,24 @@ def check_stop(what: str, new: Objects) -> None:
     expect(grace > pause + drain + copy + CLIENTS_S, f"{what}: a stop fits the grace period")
 
 
-def check_upgrade(what: str, old: Objects, new: Objects) -> None:
+def check_upgrade(what: str, old: Objects, new: Objects, has_chosen_none: bool = False) -> None:
     for field in IMMUTABLE:
         expect(old.workload["spec"].get(field) == new.workload["spec"].get(field), f"{what}: {field} is unchanged")
     expect(new.votes, f"{what}: nodes vote")
     check_stop(what, new)
-    expect(new.warns != new.has_claim, f"{what}: an object warns if there are no volumes")
+    expect(new.warns != (new.has_claim or has_chosen_none), f"{what}: an object warns if volumes are missing")
     expect(not new.notes or ("WARNING" in new.notes) != new.has_claim, f"{what}: the notes warn if there are none")
 
 
 def check_release(commit: str, folder: Path) -> None:
-    for kind in ("statefulset", "daemonset", "persistent"):
+    # Kubernetes cannot give claims to the released `statefulset`: the manual has the steps that replace it.
+    for kind in ("daemonset", "persistent"):
         path = f"deploy/kubernetes/{kind}"
         if kind == "persistent" and not (folder / path).exists():
             continue
         check_upgrade(f"{path} of {commit}", kustomize(folder / path), kustomize(path))
+    old, new = kustomize(folder / STATEFULSET).workload["spec"], kustomize(STATEFULSET).workload["spec"]
+    expect(old["selector"] == new["selector"], f"{STATEFULSET} of {commit}: its replacement adopts the running pods")
     # `--reuse-values` replaces the defaults of the new chart with those of the installed chart.
     reusing = shutil.copytree(CHART, folder / "reusing")
     shutil.copy(folder / CHART / "values.yaml", reusing)
@@ -110,10 +114,13 @@ def check_release(commit: str, folder: Path) -> None:
         check_upgrade(what, old, render(CHART, values, old.all))
         check_upgrade(f"{what}, --reuse-values", old, render(reusing, values, old.all))
         # `helm template` sees no cluster, at the installation as at the upgrade.
-        check_upgrade(f"{what}, helm template", render(folder / CHART, values, None), render(CHART, values, None))
+        old = render(folder / CHART, values, None)
+        # A StatefulSet without a size is refused, with the advice to say `none`.
+        new = render(CHART, values or {"storage": {"size": "none"}}, None)
+        check_upgrade(f"{what}, helm template", old, new, has_chosen_none=not values)
 
 
-def check_refused(values: dict, cluster: list[dict], words: str) -> None:
+def check_refused(values: dict, cluster: list[dict] | None, words: str) -> None:
     try:
         render(CHART, values, cluster)
     except ValueError as err:
@@ -129,10 +136,11 @@ def check_chart() -> None:
     bare = render(CHART, {"storage": {"size": "none"}}, [])
     expect(not bare.has_claim and bare.votes, "the size `none` gives no claim, and nodes vote")
     check_refused({"storage": {"size": "4Gi"}}, bare.all, "Add volumes")
+    check_refused({}, None, "If it already runs without volumes, set `none`")
     check_refused({"storage": {"size": "none"}}, claimed.all, "cannot remove")
     check_refused({"seeds": ["192.0.2.1:7400"]}, [], "networkPolicy.mesh")
     for carry in (False, True):
-        nodes = render(CHART, {"carry": carry, "networkPolicy": {"mesh": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}}, None)
+        nodes = render(CHART, {"carry": carry, "networkPolicy": {"mesh": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}}, [])
         rules = nodes.of("NetworkPolicy")[0]["spec"]["ingress"]
         opened = sum({"port": 7400, "protocol": "TCP"} in rule["ports"] for rule in rules)
         expect((nodes.settings.get("carry", False), opened) == (carry, 2 * carry), f"`carry` is {carry}: only carriers admit TCP 7400")
@@ -164,7 +172,8 @@ def main() -> None:
     if found.returncode or not shutil.which("kubectl"):
         print("needs kubectl and the history of the repository")
         sys.exit(77)
-    check_new("deploy/kubernetes/persistent", kustomize("deploy/kubernetes/persistent"))
+    for path in STATEFULSET, "deploy/kubernetes/persistent":
+        check_new(path, kustomize(path))
     check_chart()
     check_placement()
     for commit in RELEASES:

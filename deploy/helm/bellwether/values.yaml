@@ -115,8 +115,8 @@ storage:
   # other pods. It must hold two and a half times the node's streams and copies of streams, `retain_bytes` of every instance on disk,
   # and as much again for each of its `copies`. StatefulSet only. Kubernetes does not allow changing it after the installation.
   #
-  # Default: 10Gi for a new installation; an upgrade keeps what it has. `helm template` and Argo CD cannot tell the two apart, and
-  # render no claim: set a size there.
+  # Default: 10Gi for a new installation; an upgrade keeps what it has. `helm template` and Argo CD cannot tell the two apart, so
+  # they need a size or `none`, unless the nodes are ephemeral.
   size: ""
   # Default: that of the cluster.
   className: ""

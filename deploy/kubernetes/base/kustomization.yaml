@@ -1,5 +1,5 @@
 # The objects that all workloads need. Do not apply this folder itself, but one of the workloads: `kubectl apply -k
-# deploy/kubernetes/persistent`, `daemonset` or `statefulset`.
+# deploy/kubernetes/statefulset` or `daemonset`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -7,4 +7,3 @@ resources:
   - config.yaml
   - services.yaml
   - network-policy.yaml
-  - warning.yaml

@@ -3,6 +3,7 @@ kind: Kustomization
 resources:
   - ../base
   - daemonset.yaml
+  - warning.yaml
 patches:
   # Connects programs only to the node on their own host.
   - target:

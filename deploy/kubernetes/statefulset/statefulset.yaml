@@ -1,5 +1,5 @@
-# Three nodes on any hosts, for programs that do not need a node on their own host. They have no volumes: ../persistent adds them.
-# Kubernetes cannot add volume claims to a StatefulSet that exists, so this file must stay without them.
+# Three nodes on any hosts, each with a volume, for programs that do not need a node on their own host.
+# Kubernetes cannot add volume claims to a StatefulSet that runs without: see "Add volumes" in crates/manual/operations/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,15 +20,17 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # 3 s until no service lists the pod, up to 120 s to drain (see below), 30 s for copies (`copy_timeout_ms`), 15 s for the
-      # clients, and a reserve.
-      terminationGracePeriodSeconds: 170
+      # 3 s until no service lists the pod, 10 s to drain (`drain_timeout_ms`), 30 s for copies (`copy_timeout_ms`), 15 s for
+      # the clients, and a reserve.
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         # The group of the volumes' files, so that the node can read its secrets.
         fsGroup: 65532
+        # Otherwise the kubelet visits every file of the volume before each start.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -64,9 +66,6 @@ spec:
               value: $(POD_IP)
             - name: SECRET_KEY_BASE_FILE
               value: /etc/bellwether/secret/secret
-            # The data goes with the pod. If a stream cannot do without this node, it has half of this time to fill a copy elsewhere.
-            - name: BELLWETHER_DRAIN_TIMEOUT_MS
-              value: "120000"
             # For BELLWETHER_DOMAIN, BELLWETHER_EPHEMERAL and others, see "Domains and variables" in crates/manual/operations/kubernetes.md.
           ports:
             - name: mesh
@@ -135,7 +134,13 @@ spec:
           secret:
             secretName: bellwether-door
             defaultMode: 0440
-        # The node's messages on disk, up to 1.9 GB by default. Deleted with the pod. There is no `sizeLimit`, which would end the pod
-        # when it is exceeded: `history_bytes`, and `retain_bytes` and `copies` of the instances limit the files.
-        - name: data
-          emptyDir: {}
+  # Kubernetes does not allow changing this after the installation. Without `storageClassName`, the cluster's default is used.
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            # Must hold two and a half times the node's streams and copies of streams, and 1.9 GB of other messages.
+            storage: 10Gi

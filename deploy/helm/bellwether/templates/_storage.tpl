@@ -2,7 +2,8 @@
 The volume claim of each pod as JSON, with `size` and `className`; empty if there is none.
 
 Kubernetes refuses any change to the claims of a StatefulSet. So without a size in the values, a StatefulSet keeps the claim that it
-has, and gets the default only if the cluster says that it does not exist yet.
+has, and gets the default only if the cluster says that it does not exist yet. Without a cluster to ask, either guess could be
+wrong, so the values must say it.
 */ -}}
 {{- define "bellwether.claim" -}}
 {{- $storage := .Values.storage | default dict -}}
@@ -29,6 +30,8 @@ has, and gets the default only if the cluster says that it does not exist yet.
   {{- /* A cluster answers with a list, even if that has no items. Without a cluster, the answer is empty. */ -}}
   {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
     {{- $size = "10Gi" -}}
+  {{- else if not .Values.ephemeral -}}
+    {{- fail "storage.size: `helm template` and Argo CD cannot see whether the pods have volumes, so name a size. For a new installation, set one such as 10Gi. If it already runs without volumes, set `none`, because Kubernetes cannot add volume claims; then see \"Add volumes\" in crates/manual/operations/kubernetes.md" -}}
   {{- end -}}
 {{- end -}}
 {{- if not (has $size (list "" "none")) -}}
