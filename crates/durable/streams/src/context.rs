@@ -32,7 +32,7 @@ use crate::requests::{HOME_BYTES, StreamError};
 use crate::rules::election::is_majority;
 use crate::rules::outlook::Going;
 use crate::rules::placement::{Placement, Prospect};
-use crate::rules::{Definition, StreamId, StreamName};
+use crate::rules::{Definition, StreamId, StreamName, ToldClocks};
 
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -118,6 +118,8 @@ pub(crate) struct NodeContext {
     pub(crate) selection_bytes: Arc<AtomicUsize>,
     pub(crate) space: Space,
     pub(crate) impairments: Impairments,
+    /// Of the copies whose messages have ages of their own: the clocks of their homes.
+    pub(crate) told_clocks: Mutex<BTreeMap<StreamId, ToldClocks>>,
     /// Whether another zone reaches each missing home or holder, as far as the zones have answered.
     witnessed: Mutex<BTreeMap<NodeId, bool>>,
     /// For whole passes, and for erasures, which must not wait behind those.
@@ -135,6 +137,7 @@ impl NodeContext {
             space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
             impairments: Impairments::default(),
+            told_clocks: Mutex::default(),
             witnessed: Mutex::default(),
             health: parts.disk_health,
             has_failed_to_write: Notify::new(),

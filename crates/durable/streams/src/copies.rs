@@ -49,7 +49,7 @@ use crate::requests::{GroupStates, StreamError};
 use crate::rules::candidate::Polled;
 use crate::rules::election::Standing;
 use crate::rules::rewriting::Order;
-use crate::rules::{Definition, Erasures, LogOutline, Purge, Rewritten, StreamId, is_default};
+use crate::rules::{Definition, Erasures, LogOutline, Purge, Reading, Rewritten, StreamId, is_default};
 
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
 pub(crate) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
@@ -194,6 +194,9 @@ pub(crate) struct CopyUpdate {
     /// With this update, the copy has caught up with the home of this term.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) copied_in: Option<u64>,
+    /// If messages have ages of their own: what the clocks show that have stamped them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) clocks: Vec<Reading>,
 }
 
 /// Why a question about a copy has failed.

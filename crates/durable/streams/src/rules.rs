@@ -8,7 +8,7 @@
 //! - [`Removed`] and [`Usage`]: what purges and limits have removed; `purged`: where the feeds still have
 //!   that; [`Protections`]: what must not change.
 //! - [`rewriting`]: when files are rewritten, and what stays in them.
-//! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
+//! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next. [`EarlierClocks`]: by whose clock.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
 //! - `placement`: which nodes should keep copies, and vote. `Quorum`: which of them an answer waits for.
 //! - [`outlook`]: what a home does about nodes that stop or retire, and about failure domains. `impairment`: what
@@ -31,6 +31,7 @@ pub mod candidate;
 pub(crate) mod canvass;
 pub(crate) mod changed_groups;
 mod definitions;
+mod earlier_clocks;
 pub mod election;
 mod expiring;
 mod failover;
@@ -62,6 +63,7 @@ pub use self::additions::Additions;
 pub use self::ages::{Ages, Marker, SteadyClock};
 pub use self::bucket::{Bucket, BucketError};
 pub use self::definitions::{Abandoned, Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
+pub use self::earlier_clocks::{EarlierClocks, Reading, ToldClocks};
 pub use self::expiring::Expiring;
 pub(crate) use self::failover::COPIES_FOR_FAILOVER;
 pub use self::failover::{Failover, VoterInfo, VoterState};

@@ -23,7 +23,7 @@ use crate::log::{Claim, Claims, Stream, TOPICS, is_stub};
 use crate::requests::{GroupStates, StreamError};
 use crate::rules::candidate::Polled;
 use crate::rules::election::Standing;
-use crate::rules::{Definition, LogOutline, Removed, StreamId};
+use crate::rules::{Definition, LogOutline, Removed, StreamId, ToldClocks};
 
 /// Pause between two attempts to mend damaged copies.
 const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -149,6 +149,7 @@ impl Copies {
         self.slots.lock().remove(&id);
         self.with_files.lock().remove(&id);
         self.received_for.lock().remove(&id);
+        self.node.told_clocks.lock().remove(&id);
     }
 
     fn slot(&self, id: StreamId) -> Arc<Mutex<Slot>> {
@@ -384,6 +385,9 @@ impl Copies {
         mut update: CopyUpdate,
         batches: Bytes,
     ) -> Result<u64, CopyError> {
+        // Noted before the disk is waited for, and kept only if the update is accepted.
+        let readings = std::mem::take(&mut update.clocks);
+        let clocks = (!readings.is_empty()).then(|| ToldClocks::new(readings, self.node.uptime()));
         if let Some(stream) = update.definition.take() {
             self.accept_definition(&stream).await?;
         }
@@ -404,6 +408,9 @@ impl Copies {
             Ok(Ok((files.last(), files.last() > before, files.standing().copy)))
         });
         let (last, has_grown, copy) = applied.await??;
+        if let Some(clocks) = clocks {
+            self.node.told_clocks.lock().insert(id, clocks);
+        }
         if let Some(term) = home_in {
             self.received_for.lock().insert(id, term);
         }

@@ -367,6 +367,10 @@ impl<'a> Session<'a> {
         if has_rounds {
             self.groups = Some(self.senders.groups.add_to_update(stream, sent, &mut update).await?);
         }
+        let ages = stream.with_state(|state| state.ages);
+        if ages.has_own {
+            update.clocks = ages.clocks.to_tell(stream.node.broker.timestamp());
+        }
         let question = Update(stream.id, self.number, Box::new(update));
         ask_about_copy(&self.senders.directory, self.to, question, &batches).await?;
         (self.scan, self.purges, self.forgotten) = (Some(scan), Some(count), erasures.forgotten);

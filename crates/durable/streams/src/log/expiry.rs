@@ -192,10 +192,11 @@ impl Writer {
     fn read_expiring(&mut self, stream: &Stream) -> io::Result<()> {
         self.expiring.clear();
         let first = stream.with_state(|state| state.removed.through()) + 1;
+        let ages = stream.with_state(|state| state.ages);
         let mut scan = StreamScan::new(stream.log.clone(), first);
         while let Some(part) = scan.next_part()? {
             for (message, _) in part.messages {
-                if let Some(time) = message.head().headers().expires_at()
+                if let Some(time) = ages.own_end(&message)
                     && stream.moment().has_stored(&message)?
                 {
                     self.expiring.add(time, message.seq());

@@ -80,6 +80,9 @@ pub(crate) fn open_files(
         log.note_damaged(removed.through() + 1, first - 1);
     }
     let mut state = State::new(&definition.name, settings, removed, known);
+    if let Some(told) = node.told_clocks.lock().get_mut(&id) {
+        state.ages.clocks = told.take_over(last, node.broker.timestamp(), node.uptime());
+    }
     let (rewrites, round) = (log.rewrites(), state.removed.erasures.round);
     state.rewritten = rewrites.through;
     state.has_old_purges = round == 0 && state.removed.purges().next().is_some();

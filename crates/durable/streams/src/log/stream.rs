@@ -27,8 +27,8 @@ use crate::context::NodeContext;
 use crate::directory::Directory;
 use crate::requests::{StreamError, StreamFigures, TooFewCopies};
 use crate::rules::{
-    Ages, Definition, Lineage, LogOutline, Protections, Purge, Ranges, Removed, StreamId, StreamName, StreamSettings,
-    Usage,
+    Ages, Definition, EarlierClocks, Lineage, LogOutline, Protections, Purge, Ranges, Removed, StreamId, StreamName,
+    StreamSettings, Usage,
 };
 
 /// Size in bytes of the newest messages that are kept in memory for readers, until the stream is idle.
@@ -108,7 +108,7 @@ pub(crate) struct State {
     /// Derived from the settings.
     pub(crate) protections: Protections,
     /// Derived from the settings.
-    pub(super) ages: Ages,
+    pub(crate) ages: Ages,
     /// Shared with the reads that are under way.
     pub(crate) removed: Arc<Removed>,
     pub(crate) usage: Usage,
@@ -312,7 +312,7 @@ impl State {
         let protections = Protections::of(&settings);
         Self {
             protections,
-            ages: Ages::of(name, &settings, &protections),
+            ages: Ages::of(name, &settings, &protections, EarlierClocks::default()),
             settings: Arc::new(settings),
             removed: Arc::new(removed),
             before_batch: None,
@@ -337,7 +337,7 @@ impl State {
 
     pub(super) fn set_settings(&mut self, name: &StreamName, settings: StreamSettings) {
         self.protections = Protections::of(&settings);
-        self.ages = Ages::of(name, &settings, &self.protections);
+        self.ages = Ages::of(name, &settings, &self.protections, self.ages.clocks);
         self.settings = Arc::new(settings);
         self.selections.clear();
     }

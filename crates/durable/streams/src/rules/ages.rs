@@ -6,6 +6,7 @@ use bellwether_message::bucket::{BUCKET_OPERATION, sets_value};
 use bellwether_message::{DEFAULT_EVENT, Draft, EXPIRES_AT, Envelope, Timestamp, Topic};
 
 use crate::rules::bucket::Bucket;
+use crate::rules::earlier_clocks::EarlierClocks;
 use crate::rules::name::StreamName;
 use crate::rules::protections::Protections;
 use crate::rules::settings::StreamSettings;
@@ -32,6 +33,8 @@ pub struct Ages {
     pub marker_by_max_age: Option<Marker>,
     /// The marker for a message that has reached its own age.
     pub marker_by_own_age: Option<Marker>,
+    /// The clocks by which the messages of earlier homes reach their own age.
+    pub clocks: EarlierClocks,
 }
 
 /// A message by which a stream says that a topic has become empty by age.
@@ -45,7 +48,7 @@ pub enum Marker {
 
 impl Ages {
     /// The limits in these settings.
-    pub fn of(name: &StreamName, settings: &StreamSettings, protections: &Protections) -> Self {
+    pub fn of(name: &StreamName, settings: &StreamSettings, protections: &Protections, clocks: EarlierClocks) -> Self {
         if protections.is_sealed {
             return Self::default();
         }
@@ -60,6 +63,7 @@ impl Ages {
             // bucket with a NATS configuration (`extra`) gets this marker only if it has asked for markers.
             marker_by_max_age: asked.or(of_key.filter(|_| settings.extra.is_none())),
             marker_by_own_age: asked.or(of_key),
+            clocks,
         }
     }
 
@@ -87,7 +91,13 @@ impl Ages {
     }
 
     fn has_expired(&self, message: &Envelope, now: Timestamp) -> bool {
-        self.has_own && message.head().headers().expires_at().is_some_and(|end| end <= now)
+        self.has_own && self.own_end(message).is_some_and(|end| end <= now)
+    }
+
+    /// When a message reaches its own age, by the clock of the present home.
+    pub fn own_end(&self, message: &Envelope) -> Option<Timestamp> {
+        let end = message.head().headers().expires_at()?;
+        Some(self.clocks.by_own_clock(message.seq(), end))
     }
 }
 
@@ -166,7 +176,14 @@ mod tests {
         let bucket = Bucket::new("locks").unwrap();
         let mut settings = bucket.settings(1).unwrap();
         settings.max_age = Some(Duration::from_secs(5));
-        let ages = |settings: &StreamSettings| Ages::of(bucket.stream(), settings, &Protections::of(settings));
+        let ages = |settings: &StreamSettings| {
+            Ages::of(
+                bucket.stream(),
+                settings,
+                &Protections::of(settings),
+                EarlierClocks::default(),
+            )
+        };
         assert_eq!(ages(&settings).marker_by_max_age, Some(Marker::OfKey(None)));
         (settings.extra, settings.additions.removes_expired) = (Some("{}".into()), true);
         assert_eq!(ages(&settings).marker_by_max_age, None);
