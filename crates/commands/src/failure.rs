@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
 
 use bellwether_client::{CallError, ConnectError, PublishError, RequestError, StreamError, SubscribeError};
+use rustix::process::Signal;
 
 use crate::output::printable;
 use crate::stderr::Stderr;
@@ -194,11 +195,13 @@ pub(crate) fn end_with(code: u8) -> Result<(), Failure> {
     }
 }
 
-/// Ends with the exit code of a user's program. One that succeeds after Ctrl-C has dealt with the key.
-pub(crate) fn end_after_interrupt(code: u8, was_interrupted: bool) -> Result<(), Failure> {
-    match code != 0 && was_interrupted {
+/// Ends as a user's program has. One that succeeds after Ctrl-C has dealt with the key.
+pub(crate) fn end_after_interrupt(exit: ExitStatus, was_interrupted: bool) -> Result<(), Failure> {
+    // The end of the program may be seen before the Ctrl-C that has caused it.
+    let has_died_of_it = exit.signal() == Some(Signal::INT.as_raw());
+    match has_died_of_it || (was_interrupted && !exit.success()) {
         true => Err(Failure::Interrupted),
-        false => end_with(code),
+        false => end_with(code_of_exit(exit)),
     }
 }
 

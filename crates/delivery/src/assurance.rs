@@ -65,6 +65,7 @@ impl Assurance {
                 && series.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
                 && number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'/')
         };
+        // The client knows only its own attempts. Another program may have used the key in a header before, at any node.
         let is_of_client_package =
             || draft.headers.view().idempotency_key().is_none() && self.request_key.as_deref().is_some_and(is_numbered);
         self.first_attempt.is_none() && (self.is_first || is_of_client_package())

@@ -32,7 +32,7 @@ pub struct NodeBuilder {
 /// # Test a program
 impl Node {
     /// Starts a node for a test: it has no mesh and no sockets, and keeps its messages in memory. Any number of them run side by side.
-    /// The files of its streams are in a temporary folder, which is deleted when the node or its runtime stops.
+    /// The files of its streams are in a temporary folder, which is deleted when the node stops, or is dropped with its runtime.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -57,13 +57,7 @@ impl Node {
             builder = builder.instance(instance, |settings| settings.storage = Storage::Memory);
         }
         let node = builder.start().await?;
-        node.delete_data_dir_at_stop();
-        // For a runtime that ends without a stop.
-        node.supervisor()
-            .spawn_forever("keep the temporary folder", async move {
-                let _folder = folder;
-                std::future::pending().await
-            });
+        node.delete_at_stop(folder);
         Ok(node)
     }
 }

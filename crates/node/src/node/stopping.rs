@@ -1,6 +1,5 @@
 //! Stopping a node, and the reasons for it.
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use bellwether_problems::Kind;
 use bellwether_reporting::ReportingNode;
 use bellwether_streams::StreamName;
 use serde::Serialize;
+use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +47,7 @@ pub(super) struct StopState {
     /// See [`Node::copies_cut_short`].
     copies_cut_short: Mutex<Vec<StreamName>>,
     /// The data directory of a node [in memory](Node::in_memory).
-    temporary_folder: Mutex<Option<PathBuf>>,
+    temporary_folder: Mutex<Option<TempDir>>,
 }
 
 impl StopState {
@@ -130,17 +130,14 @@ impl Node {
             self.streams_state().stop().await;
             let unconfirmed = self.end_feeds(plan).await;
             self.close(plan).await;
-            if let Some(folder) = inner.stop.temporary_folder.lock().take() {
-                // It may be gone already.
-                let _ = std::fs::remove_dir_all(folder);
-            }
+            drop(inner.stop.temporary_folder.lock().take());
             Stopped { unconfirmed }
         })
     }
 
-    /// Has the data directory deleted after the last write of the stop.
-    pub(crate) fn delete_data_dir_at_stop(&self) {
-        *self.inner.stop.temporary_folder.lock() = Some(self.data_dir().to_owned());
+    /// Keeps a temporary data directory until after the last write of the stop, or until the node is dropped.
+    pub(crate) fn delete_at_stop(&self, folder: TempDir) {
+        *self.inner.stop.temporary_folder.lock() = Some(folder);
     }
 
     fn plan(&self, hurries: bool) -> Plan {

@@ -16,7 +16,9 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::ConnectOptions;
-use crate::failure::{Failure, code_of_exit, code_of_start, end_after_interrupt, print_stderr, print_warnings};
+use crate::failure::{
+    Failure, code_of_exit, code_of_start, end_after_interrupt, end_with, print_stderr, print_warnings,
+};
 use crate::lock_notes::{self, Note, Notes};
 use crate::output::printable;
 use crate::program::errors::{self, Errors};
@@ -53,9 +55,11 @@ impl Run {
             let exit = self
                 .execute(&mut signals, &notes, reads_errors.then_some(&mut lines))
                 .await;
-            // The end of the job may be seen before the Ctrl-C that has caused it.
-            let is_interrupted = matches!(&exit, Ok(exit) if exit.signal() == Some(Signal::INT.as_raw()));
-            let (code, output) = match exit.map(|exit| (code_of_exit(exit), exit.signal())) {
+            let end = |was_interrupted| match &exit {
+                Ok(exit) => end_after_interrupt(*exit, was_interrupted),
+                Err(err) => end_with(code_of_start(err)),
+            };
+            let (code, output) = match exit.as_ref().copied().map(|exit| (code_of_exit(exit), exit.signal())) {
                 Ok((code, None)) => (code, format!("exit code {code}")),
                 Ok((code, Some(signal))) => {
                     let words = format!("ended by signal {signal}");
@@ -66,14 +70,14 @@ impl Run {
                     let words = printable(&format!("cannot run `{}`: {err}", self.command[0].display())).to_string();
                     print_stderr(format_args!("error: {words}"));
                     lines.push(words.clone());
-                    (code_of_start(&err), words)
+                    (code_of_start(err), words)
                 }
             };
             let status = if code == 0 { "healthy" } else { "unhealthy" };
             let mut details = json!({"output": output, "duration_ms": began.elapsed().as_millis()});
             match notes.verdict(code) {
                 // Neither the health nor the deadline of the job changes.
-                Note::NotRun { .. } => return end_after_interrupt(code, is_interrupted || signals.was_interrupted()),
+                Note::NotRun { .. } => return end(signals.was_interrupted()),
                 Note::Ran | Note::Refused => {}
                 Note::RanForAll { lock, revision } => {
                     details["lock"] = lock.into();
@@ -102,7 +106,7 @@ impl Run {
             };
             let failure = reported.err().map(Failure::into_error);
             print_warnings(failure.map(|err| format!("the result of {} is not reported: {err:#}", self.name)));
-            end_after_interrupt(code, is_interrupted || signals.was_interrupted())
+            end(signals.was_interrupted())
         })
     }
 

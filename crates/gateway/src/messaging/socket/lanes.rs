@@ -335,8 +335,6 @@ impl RunPublisher {
         assurance.first_attempt = run.first_attempt;
         let copied = run.head.try_copy_to(draft);
         copied.map_err(|field| Refusal::bad_field(format!("`{field}` is wrong")))?;
-        // The client knows only its own attempts. Another program may have used the key in a header before, at any node.
-        assurance.is_first = run.first_attempt.is_none() && draft.headers.view().idempotency_key().is_none();
         draft.reply_to = draft.reply_to.take().map(parse_reply_to).transpose()?;
         check_destination(run.instance, &draft.topic)
     }

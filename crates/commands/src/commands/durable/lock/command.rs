@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 use std::future::poll_fn;
 use std::io::{self, IsTerminal};
-use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 use std::task::Poll;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep};
 
-use crate::failure::{Failure, code_of_exit, code_of_start, end_after_interrupt, print_stderr};
+use crate::failure::{Failure, code_of_start, end_after_interrupt, print_stderr};
 use crate::lock_notes;
 use crate::output::printable;
 use crate::program::{Guard, NO_TERMINAL, Running, SentSignals, can_share_terminal, is_key};
@@ -118,10 +117,9 @@ impl LockedCommand {
             }
         };
         self.wait_for_rest().await?;
-        // The end of the command may be seen before the Ctrl-C that has caused it.
+        // A Ctrl-C may have arrived that was not taken yet.
         self.is_interrupted |= self.keys.pending().any(|sent| sent.si_signo == Signal::INT.as_raw());
-        self.is_interrupted |= exit.signal() == Some(Signal::INT.as_raw());
-        Ok(end_after_interrupt(code_of_exit(exit), self.is_interrupted))
+        Ok(end_after_interrupt(exit, self.is_interrupted))
     }
 
     /// A script may end before its last processes, such as the `gzip` of `> >(gzip)`, or a daemon that is stopping.
