@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bellwether_message::{Draft, Instance, MessageId, Pattern, Timestamp};
 use futures_util::future::BoxFuture;
@@ -23,6 +24,9 @@ pub trait Adapter: Send + Sync + 'static {
     /// The lists need no `changes`. They end as the items of a [`Feed`] do.
     fn watch_members(&self) -> BoxFuture<'_, Result<BoxStream<'static, Result<MemberList, Error>>, Error>>;
 
+    /// A key of a bucket.
+    fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error>;
+
     /// Delivers what was published or sent, if the exit of the program would lose it.
     fn close(&self) -> BoxFuture<'_, Result<(), Error>>;
 }
@@ -37,6 +41,30 @@ pub trait Flow: Send + Sync {
 
     /// Waits until each message is published, or has failed. Cancel safe.
     fn flush(&mut self) -> BoxFuture<'_, ()>;
+}
+
+/// The key of a lock. Revision 0 stands for a key without a value.
+pub trait Key: Send + Sync {
+    /// Its revision and its value, if it has one.
+    fn get(&self) -> KeyAnswer<'_, Option<(u64, Vec<u8>)>>;
+
+    /// Sets a value that ends after `age`, if the key has this revision. Returns the new one then.
+    fn set_if(&self, revision: u64, value: String, age: Duration) -> KeyAnswer<'_, Option<u64>>;
+
+    /// Removes the value if the key has this revision. Returns whether it had.
+    fn remove_if(&self, revision: u64) -> KeyAnswer<'_, bool>;
+}
+
+/// The answer to a request about a [`Key`].
+pub type KeyAnswer<'a, T> = BoxFuture<'a, Result<T, KeyFailure>>;
+
+/// Why a request about a [`Key`] has failed.
+#[derive(Debug)]
+pub struct KeyFailure {
+    /// The error of the client or the node.
+    pub cause: Box<dyn std::error::Error + Send + Sync>,
+    /// Whether a later attempt may work, as after a restart or a failover.
+    pub may_heal: bool,
 }
 
 /// A subscription as a bus asks for it.

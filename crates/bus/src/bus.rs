@@ -15,7 +15,9 @@ use crate::gate::{Gate, UnderWay};
 use crate::inbox::Inbox;
 use crate::message::{AS_BYTES, AS_TEXT, FAILED_EVENT, Parse, REPORT_FAILURE, as_json};
 use crate::subscription::Parsed;
-use crate::{Adapter, Answers, Cursor, Error, Failures, MemberList, Message, RollCall, Sender, Subscription, Wanted};
+use crate::{
+    Adapter, Answers, Contender, Cursor, Error, Failures, MemberList, Message, RollCall, Sender, Subscription, Wanted,
+};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Unread replies that a request to many hosts has room for, for each member. A host may run several responders.
@@ -302,6 +304,35 @@ impl Bus {
             future::ok(follower.on_list(list))
         });
         Ok(Subscription::new(news.boxed(), self))
+    }
+
+    /// Waits for the lock `name`, and holds it while `work` runs, so that one program of the mesh does that at a time. These are the
+    /// locks of `bellwether lock`: keys of the bucket `locks`, which has to exist. Other contenders see `holder`, such as a host's name.
+    ///
+    /// The lock outlasts a restart of a client's node, and a failover. If it is lost, `work` is dropped, and the result is
+    /// [`Error::LockLost`]. Tasks that `work` has spawned go on. It must not block its thread, which also renews the lock. It gets a
+    /// revision that is higher than those of earlier holders, by which a resource can refuse them. If this future is dropped, the lock
+    /// is free within 20 s.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let report = async |revision| println!("only this program writes the report, under {revision}");
+    /// bus.with_lock("report", "web1", report).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn with_lock<T, F>(&self, name: &str, holder: &str, work: impl FnOnce(u64) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = T>,
+    {
+        self.contender(name, holder, Duration::ZERO)?.run(work).await
+    }
+
+    /// For `bellwether lock`, which ends its program in steps. Once taken, the lock stays for `at_least`.
+    #[doc(hidden)]
+    pub fn contender(&self, name: &str, holder: &str, at_least: Duration) -> Result<Contender, Error> {
+        let key = self.adapter()?.key(Contender::BUCKET, name)?;
+        Ok(Contender::new(name, key, holder, at_least))
     }
 
     /// This bus in another instance.

@@ -69,6 +69,12 @@ pub enum Error {
     /// After [`Away`](Self::Away): the messages of all nodes arrive again.
     #[error("all nodes are back")]
     AllBack,
+    /// The [lock](crate::Bus::with_lock) could not be renewed, so its work was dropped.
+    #[error("the lock is lost: {why}")]
+    LockLost {
+        /// The cause, in words.
+        why: String,
+    },
     /// The payload of a message or a reply does not fit the type.
     #[error("cannot parse the payload of {} on {}: {cause}", message.id, message.topic)]
     Unparsed {

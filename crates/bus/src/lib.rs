@@ -1,4 +1,4 @@
-//! A [`Bus`] publishes, subscribes, sends requests and watches the members. `Node::bus` and `Client::bus` both return it, so a
+//! A [`Bus`] publishes, subscribes, sends requests, watches the members and takes locks. `Node::bus` and `Client::bus` both return it, so a
 //! program is written once, and runs with its own node or beside the node of its host.
 
 mod absences;
@@ -10,6 +10,7 @@ mod error;
 mod failures;
 mod gate;
 mod inbox;
+mod lock;
 mod message;
 mod roll_call;
 mod sender;
@@ -18,13 +19,15 @@ mod subscription;
 #[doc(hidden)]
 pub use self::absences::Absences;
 #[doc(hidden)]
-pub use self::adapter::{Adapter, Feed, Flow, Received, Wanted};
+pub use self::adapter::{Adapter, Feed, Flow, Key, KeyAnswer, KeyFailure, Received, Wanted};
 pub use self::answers::Answers;
 pub use self::bus::Bus;
 pub use self::cursor::{Cursor, CursorError};
 pub use self::error::Error;
 #[doc(hidden)]
 pub use self::failures::Failures;
+#[doc(hidden)]
+pub use self::lock::{Claim, Contender};
 pub use self::message::Message;
 #[doc(hidden)]
 pub use self::message::{FAILED_EVENT, REPORT_FAILURE, UNPUBLISHED_REPLY};

@@ -1,17 +1,19 @@
-//! The [`Bus`] of a client. All that it does goes by one [socket](crate::socket).
+//! The [`Bus`] of a client. All but its locks goes by one [socket](crate::socket).
 
+mod key;
 mod reader;
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, MemberList, Received, Wanted};
+use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, Key, MemberList, Received, Wanted};
 use bellwether_message::{Draft, Instance, MessageId};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 
+use self::key::ClientKey;
 use self::reader::Reader;
 use crate::lasting_stream::{Change, Dialing, LastingStream};
 use crate::outbox::Flow;
@@ -59,6 +61,13 @@ impl Adapter for OfClient {
             });
             Ok(lists.boxed())
         })
+    }
+
+    fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error> {
+        Ok(Box::new(ClientKey {
+            bucket: self.0.bucket(bucket),
+            name: name.to_owned(),
+        }))
     }
 
     /// The node has each message whose publish has returned.

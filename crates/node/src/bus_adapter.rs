@@ -1,19 +1,22 @@
 //! The [`Bus`] of an embedded node.
 
 mod flow;
+mod key;
 mod reader;
 
 use std::sync::Arc;
 
 use bellwether_broker::{Attempt, PublishError};
-use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, Flow, MemberList, Received, Wanted};
+use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, Flow, Key, MemberList, Received, Wanted};
 use bellwether_message::{Draft, Instance, MessageId};
+use bellwether_streams::Bucket;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use tokio_util::sync::CancellationToken;
 
 use self::flow::NodeFlow;
+use self::key::NodeKey;
 use self::reader::Reader;
 use crate::messaging::publishing::Searched;
 use crate::monitoring::member_lists::MemberLists;
@@ -59,6 +62,14 @@ impl Adapter for OfNode {
             Some((newest.list().map(|list| Ok(MemberList::clone(&list))), newest))
         });
         Box::pin(async { Ok(lists.filter_map(std::future::ready).boxed()) })
+    }
+
+    fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error> {
+        let bucket = Bucket::new(bucket).map_err(Error::failed)?;
+        Ok(Box::new(NodeKey {
+            bucket: self.0.streams().bucket(&bucket),
+            name: name.to_owned(),
+        }))
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), Error>> {

@@ -10,6 +10,7 @@ mod large;
 mod ledger;
 mod lineage;
 mod lives;
+mod locks;
 mod losses;
 mod order;
 mod pages;

@@ -23,7 +23,7 @@ const LONG: Duration = Duration::from_secs(3_000);
 const TOLERATED: Duration = Duration::from_secs(6);
 
 /// Hosts whose clocks are right, an hour behind, an hour ahead, and so on.
-async fn fleet_with_wrong_clocks(zones: &[&'static str]) -> Fleet {
+pub(super) async fn fleet_with_wrong_clocks(zones: &[&'static str]) -> Fleet {
     let mut fleet = Fleet::plan(zones);
     for host in fleet.numbers() {
         fleet.host(host).own_clock = Some(host);

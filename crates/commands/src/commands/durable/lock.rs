@@ -1,20 +1,22 @@
 //! `bellwether lock`: runs a command on one host at a time.
 
 mod command;
-mod lease;
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use anyhow::{Context, anyhow};
+use bellwether::config::host_name;
 use bellwether::streams::Bucket;
+use bellwether_client::bus::{Claim, Contender, KeyFailure};
 use bellwether_client::{CallError, Client, PublishError};
 use clap::Args;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use self::command::LockedCommand;
-use self::lease::{ANSWER_WITHIN, BUCKET, Claim, FAILED, Lease, PAUSE};
 use crate::connect::ConnectOptions;
 use crate::duration;
 use crate::failure::{Failure, end_with, print_stderr, print_warnings};
@@ -23,6 +25,8 @@ use crate::output::printable;
 use crate::program::Guard;
 use crate::runtime::block_on;
 use crate::settings::Settings;
+
+const BUCKET: &str = Contender::BUCKET;
 
 /// Run a command on one host at a time
 #[derive(Debug, Args)]
@@ -65,7 +69,8 @@ impl Lock {
             let mut command = match LockedCommand::start(&guard, &self.command, lease.revision()) {
                 Ok(command) => command,
                 Err(failure) => {
-                    lease.release(Duration::ZERO).await;
+                    lease.note_not_begun();
+                    self.release(&mut lease).await;
                     return Err(failure);
                 }
             };
@@ -77,33 +82,36 @@ impl Lock {
                         if ended.is_err() {
                             lease.note_failure();
                         }
-                        lease.release(lease.still_wanted()).await;
+                        self.release(&mut lease).await;
                         return ended;
                     }
                     Err(why) => (why, false),
                 },
                 why = lease.keep() => {
-                    (why.context(format!("the command was ended, since the lock `{}` is lost", self.name)), true)
+                    let words = format!("the command was ended, since the lock `{}` is lost", self.name);
+                    (anyhow!(why).context(words), true)
                 }
             };
             command.end(lease.safe_until()).await;
             if !is_lost {
                 lease.note_failure();
-                lease.release(lease.still_wanted()).await;
+                self.release(&mut lease).await;
             }
             Err(why.into())
         })
     }
 
     /// Connects, and [takes](Self::take) the lock. `None` if the command is skipped.
-    async fn prepare(&self) -> Result<Option<(Guard, Lease)>, Failure> {
+    async fn prepare(&self) -> Result<Option<(Guard, Contender)>, Failure> {
         // A crontab has no variables that name the node.
         let node = self.node.clone().or_node_of(&Settings::default());
-        let client = node.client_with(|options| options.answer_timeout(ANSWER_WITHIN))?;
+        let client = node.client_with(|options| options.answer_timeout(Contender::ANSWER_WITHIN))?;
         client.reach().await?;
         let guard = Guard::start()?;
         let warning = without_failover(&client).await;
-        let mut lease = Lease::new(&client, &self.name, self.at_least.unwrap_or_default());
+        let holder = format!("{}, process {}", host_name(), std::process::id());
+        let contender = (client.bus()).contender(&self.name, &holder, self.at_least.unwrap_or_default());
+        let mut lease = contender.context("cannot take the lock")?;
         if !self.take(&mut lease).await? {
             return Ok(None);
         }
@@ -111,8 +119,13 @@ impl Lock {
         Ok(Some((guard, lease)))
     }
 
+    async fn release(&self, lease: &mut Contender) {
+        let stays = |why| format!("the lock `{}` stays until it expires: {why}", self.name);
+        print_warnings(lease.release().await.err().map(stays));
+    }
+
     /// Hosts that wait for a lock all run the command, one after the other.
-    fn note_of_run(&self, lease: &Lease) -> Note {
+    fn note_of_run(&self, lease: &Contender) -> Note {
         match self.nonblock || self.at_least.is_some() {
             true => Note::RanForAll {
                 lock: self.name.clone(),
@@ -123,7 +136,7 @@ impl Lock {
     }
 
     /// Takes the lock. False if another host has run the command, or is running it, and that is enough.
-    async fn take(&self, lease: &mut Lease) -> Result<bool, Failure> {
+    async fn take(&self, lease: &mut Contender) -> Result<bool, Failure> {
         let name = &self.name;
         let (mut printed, began) = (String::new(), Instant::now());
         let mut may_have_taken = false;
@@ -134,27 +147,30 @@ impl Lock {
             let reason = match claim {
                 Ok(Claim::Held) => return Ok(true),
                 Ok(Claim::Free) => continue,
-                Ok(Claim::HeldBy(holder)) if self.at_least.is_some() => return skip(name, &holder).map(|()| false),
-                Ok(Claim::HeldBy(holder)) if waits => format!("it is held by {holder}"),
-                Ok(Claim::HeldBy(holder)) => {
-                    let words = format!("the lock `{name}` is held by {holder}");
+                Ok(Claim::HeldBy { holder, has_failed }) if self.at_least.is_some() => {
+                    return skip(name, &holder, has_failed).map(|()| false);
+                }
+                Ok(Claim::HeldBy { holder, .. }) if waits => format!("it is held by {holder}"),
+                Ok(Claim::HeldBy { holder, .. }) => {
+                    let words = format!("the lock `{name}` is held by {}", printable(&holder));
                     let Some(code) = self.conflict_exit_code else {
                         return Err(Failure::new(words));
                     };
                     // The caller expects this, and cron mails all output.
                     return end_with(code).map(|()| false);
                 }
-                Err(err) => {
+                Err(KeyFailure { cause, may_heal }) => {
+                    let err = cause.downcast_ref::<PublishError>();
                     // If the write has had its effect, the other hosts leave the command to this host.
-                    may_have_taken |= matches!(err, PublishError::Ambiguous { .. });
-                    let goes_on = waits || (may_have_taken && began.elapsed() < 2 * ANSWER_WITHIN);
-                    match err.call() {
-                        Some(call) if goes_on && (call.may_heal() || call.is_done().is_none()) => call.to_string(),
+                    may_have_taken |= matches!(err, Some(PublishError::Ambiguous { .. }));
+                    let goes_on = waits || (may_have_taken && began.elapsed() < 2 * Contender::ANSWER_WITHIN);
+                    match err.and_then(PublishError::call) {
+                        Some(call) if goes_on && may_heal => call.to_string(),
                         call => {
                             if call.is_some_and(needs_operator) {
                                 Note::Refused.write();
                             }
-                            return Err(not_taken(name, err));
+                            return Err(not_taken(name, call, &cause));
                         }
                     }
                 }
@@ -163,15 +179,15 @@ impl Lock {
                 print_stderr(format_args!("waiting for the lock `{name}`: {}", printable(&reason)));
                 printed = reason;
             }
-            sleep(PAUSE).await;
+            sleep(Contender::PAUSE).await;
         }
     }
 }
 
 /// Leaves the command to the holder of the lock. That must not look like a success if it has failed there.
-fn skip(name: &str, holder: &str) -> Result<(), Failure> {
-    let words = format!("skipped: the lock `{name}` is held by {holder}");
-    if holder.ends_with(FAILED) {
+fn skip(name: &str, holder: &str, has_failed: bool) -> Result<(), Failure> {
+    let words = format!("skipped: the lock `{name}` is held by {}", printable(holder));
+    if has_failed {
         let hint = format!("To run it again now, free the lock: `bellwether kv unset {BUCKET} {name}`");
         return Err(Failure::new(words).hint(hint));
     }
@@ -212,9 +228,9 @@ fn needs_operator(err: &CallError) -> bool {
         || matches!(err.reason(), Some("denied" | "unauthenticated" | "unknown_bucket"))
 }
 
-fn not_taken(name: &str, err: PublishError) -> Failure {
+fn not_taken(name: &str, call: Option<&CallError>, err: &dyn Display) -> Failure {
     let words = format!("cannot take the lock `{name}`");
-    match err.call().and_then(CallError::reason) {
+    match call.and_then(CallError::reason) {
         // If it were created here, each side of a cut would create its own.
         Some("unknown_bucket") => Failure::new(format!("{words}: there is no bucket `{BUCKET}`"))
             .hint(format!("Create it once, on one host: `bellwether kv create {BUCKET}`")),
