@@ -8,7 +8,10 @@ use bellwether_message::{Draft, Instance, MessageId, Pattern, Timestamp};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
-use crate::{Cursor, Error, Failures, MemberList};
+use crate::{BackendList, Cursor, Error, Failures, MemberList};
+
+/// The lists of a watch. They end as the items of a [`Feed`] do.
+pub type Lists<L> = BoxStream<'static, Result<L, Error>>;
 
 /// The source of a bus.
 pub trait Adapter: Send + Sync + 'static {
@@ -21,8 +24,11 @@ pub trait Adapter: Send + Sync + 'static {
     /// Subscribes.
     fn subscribe(&self, wanted: Wanted) -> BoxFuture<'_, Result<Box<dyn Feed<Received>>, Error>>;
 
-    /// The lists need no `changes`. They end as the items of a [`Feed`] do.
-    fn watch_members(&self) -> BoxFuture<'_, Result<BoxStream<'static, Result<MemberList, Error>>, Error>>;
+    /// The lists need no `changes`.
+    fn watch_members(&self) -> BoxFuture<'_, Result<Lists<MemberList>, Error>>;
+
+    /// The lists may have the backends of other services, too.
+    fn watch_backends(&self, service: &str) -> BoxFuture<'_, Result<Lists<BackendList>, Error>>;
 
     /// A key of a bucket.
     fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error>;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_message::views::backends::BackendFollower;
 use bellwether_message::views::member_list::Follower;
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Hosts, Instance, MessageId, Pattern, RequestTerms, Topic};
 use futures_util::{StreamExt, TryStreamExt, future};
@@ -16,7 +17,8 @@ use crate::inbox::Inbox;
 use crate::message::{AS_BYTES, AS_TEXT, FAILED_EVENT, Parse, REPORT_FAILURE, as_json};
 use crate::subscription::Parsed;
 use crate::{
-    Adapter, Answers, Contender, Cursor, Error, Failures, MemberList, Message, RollCall, Sender, Subscription, Wanted,
+    Adapter, Answers, BackendList, Contender, Cursor, Error, Failures, MemberList, Message, RollCall, Sender,
+    Subscription, Wanted,
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -295,7 +297,7 @@ impl Bus {
     /// # Ok(()) }
     /// ```
     pub async fn watch_members_with(&self, tags: &[(&str, &str)]) -> Result<Subscription<MemberList>, Error> {
-        let wanted = (tags.iter()).fold(Hosts::all(), |hosts, (name, value)| hosts.with_tag(name, value));
+        let wanted = hosts_with(tags);
         let lists = self.adapter()?.watch_members().await?;
         let mut follower = Follower::default();
         let news = lists.try_filter_map(move |mut list| {
@@ -303,6 +305,32 @@ impl Bus {
                 .retain(|member| wanted.has(member.node.as_str(), &member.tags));
             future::ok(follower.on_list(list))
         });
+        Ok(Subscription::new(news.boxed(), self))
+    }
+
+    /// Says where a service can be reached, on the hosts that have all of these tags: at once, and after each change. Use those that
+    /// [are in](crate::Backend::is_in), and do not act on a list that has `cut_off`.
+    ///
+    /// ```no_run
+    /// # use bellwether_bus::*;
+    /// # async fn run(bus: Bus) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut lists = bus.watch_backends("shop", &[("dc", "fra1")]).await?;
+    /// while let Some(list) = lists.next().await.transpose()? {
+    ///     let usable = list.backends.iter().filter(|backend| backend.is_in());
+    ///     println!("{:?}", Vec::from_iter(usable.map(|backend| backend.address)));
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn watch_backends(
+        &self,
+        service: &str,
+        tags: &[(&str, &str)],
+    ) -> Result<Subscription<BackendList>, Error> {
+        let services = [service.to_owned()];
+        let hosts = hosts_with(tags);
+        let lists = self.adapter()?.watch_backends(service).await?;
+        let mut follower = BackendFollower::default();
+        let news = lists.try_filter_map(move |list| future::ok(follower.on_list(list.select(&services, &hosts))));
         Ok(Subscription::new(news.boxed(), self))
     }
 
@@ -571,6 +599,10 @@ impl fmt::Debug for Bus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Bus").field(&self.instance).finish_non_exhaustive()
     }
+}
+
+fn hosts_with(tags: &[(&str, &str)]) -> Hosts {
+    (tags.iter()).fold(Hosts::all(), |hosts, (name, value)| hosts.with_tag(name, value))
 }
 
 fn draft(text: &str) -> Result<Draft, Error> {

@@ -19,7 +19,7 @@ mod subscription;
 #[doc(hidden)]
 pub use self::absences::Absences;
 #[doc(hidden)]
-pub use self::adapter::{Adapter, Feed, Flow, Key, KeyAnswer, KeyFailure, Received, Wanted};
+pub use self::adapter::{Adapter, Feed, Flow, Key, KeyAnswer, KeyFailure, Lists, Received, Wanted};
 pub use self::answers::Answers;
 pub use self::bus::Bus;
 pub use self::cursor::{Cursor, CursorError};
@@ -38,6 +38,8 @@ pub use self::sender::Sender;
 pub use self::subscription::Subscription;
 #[doc(inline)]
 pub use bellwether_message::Hosts;
+#[doc(inline)]
+pub use bellwether_message::views::backends::{Backend, BackendList, BackendState};
 #[doc(inline)]
 pub use bellwether_message::views::member_list::{ChangeKind, MemberChange, MemberList, WatchedMember};
 #[doc(inline)]

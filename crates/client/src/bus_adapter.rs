@@ -1,24 +1,21 @@
 //! The [`Bus`] of a client. All but its locks goes by one [socket](crate::socket).
 
 mod key;
+mod lists;
 mod reader;
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, Key, MemberList, Received, Wanted};
+use bellwether_bus::{Adapter, BackendList, Bus, Error, Failures, Feed, Key, Lists, MemberList, Received, Wanted};
 use bellwether_message::{Draft, Instance, MessageId};
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, stream};
+use serde_json::json;
 
 use self::key::ClientKey;
 use self::reader::Reader;
-use crate::lasting_stream::{Change, Dialing, LastingStream};
 use crate::outbox::Flow;
 use crate::request::NO_RESPONDERS;
-use crate::socket::{Channel, Event, Notice};
 use crate::{Assurance, CallError, Client, PublishError};
 
 /// Longest wait of a sender's message for subscribers that are behind. A node takes no longer one.
@@ -51,16 +48,13 @@ impl Adapter for OfClient {
         Box::pin(async move { Ok(Box::new(Reader::open(&self.0, wanted).await?) as _) })
     }
 
-    fn watch_members(&self) -> BoxFuture<'_, Result<BoxStream<'static, Result<MemberList, Error>>, Error>> {
-        Box::pin(async move {
-            let channel = Channel::watch_members(self.0.clone()).await.map_err(Error::failed)?;
-            let watch = (self.0.clone(), LastingStream::new(channel));
-            let lists = stream::unfold(watch, |(client, mut channel)| async move {
-                let list = next_list(&client, &mut channel).await?;
-                Some((list, (client, channel)))
-            });
-            Ok(lists.boxed())
-        })
+    fn watch_members(&self) -> BoxFuture<'_, Result<Lists<MemberList>, Error>> {
+        Box::pin(lists::watch(self.0.clone(), json!({"op": "watch_members"})))
+    }
+
+    fn watch_backends(&self, service: &str) -> BoxFuture<'_, Result<Lists<BackendList>, Error>> {
+        let frame = json!({"op": "watch_backends", "services": service});
+        Box::pin(lists::watch(self.0.clone(), frame))
     }
 
     fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error> {
@@ -98,25 +92,5 @@ pub(crate) fn bus_error(err: PublishError) -> Error {
         _ if err.call().and_then(CallError::reason) == Some(NO_RESPONDERS) => Error::NoResponders,
         PublishError::Draft { .. } | PublishError::NotPublished { .. } => Error::failed(err),
         _ => Error::Uncertain(err.into()),
-    }
-}
-
-/// While the node is away, the list is empty and cut off.
-async fn next_list(client: &Client, watch: &mut LastingStream<Channel>) -> Option<Result<MemberList, Error>> {
-    let dial = || -> Dialing<Channel> { Box::pin(Channel::watch_members(client.clone())) };
-    loop {
-        while let Some(event) = watch.open().and_then(Channel::received) {
-            if let Event::Notice(notice, _) = event
-                && let Notice::Members(list) = *notice
-            {
-                watch.on_progress();
-                return Some(Ok(list));
-            }
-        }
-        match poll_fn(|context| watch.poll(context, dial)).await? {
-            Change::Received | Change::Reconnected { .. } => {}
-            Change::Lost(_) => return Some(Ok(MemberList::new(Vec::new(), true))),
-            Change::Failed(err) | Change::NotResumed(err) => return Some(Err(Error::failed(err))),
-        }
     }
 }

@@ -59,7 +59,7 @@ mod buckets;
 mod event_types;
 mod streams;
 
-mod member_watch;
+mod list_watch;
 mod mesh_watch;
 mod services;
 mod silences;
@@ -90,7 +90,7 @@ pub use self::event_stream::Loss;
 pub use self::event_types::{EventType, NEWEST_VERSION};
 pub use self::later::PublishedLater;
 #[doc(hidden)]
-pub use self::member_watch::MemberWatch;
+pub use self::list_watch::ListWatch;
 pub use self::mesh_watch::MeshWatch;
 pub use self::message::Message;
 pub use self::options::{AsAddress, ConnectError, Options};

@@ -10,7 +10,7 @@ use crate::query::Path;
 const PATH: &str = "/v1/silences";
 
 impl Client {
-    /// Makes a silence at all nodes. Needs the role `operator`, or `administer_endpoints`.
+    /// Makes a silence at all nodes. Needs the role `operator`, or `administer_endpoints`; for maintenance, also `administer`.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -27,7 +27,11 @@ impl Client {
     /// [`CallError`] if the request fails; its [reason](CallError::reason) is `too_many_silences` if there are 256.
     pub async fn add_silence(&self, new: &NewSilence) -> Result<SilenceChange, CallError> {
         let duration = format!("{}ms", new.duration.as_millis());
-        let body = json!({"select": new.select, "for": duration, "reason": new.reason, "starts_at": new.starts_at});
+        let mut body = json!({"select": new.select, "for": duration, "reason": new.reason, "starts_at": new.starts_at});
+        // A node refuses a field that it does not know, and so never takes maintenance for an ordinary silence.
+        if let Some(fields) = body.as_object_mut().filter(|_| new.maintenance) {
+            fields.insert("maintenance".to_owned(), true.into());
+        }
         self.post(PATH, body.to_string()).await
     }
 

@@ -31,6 +31,7 @@ mod table;
 mod theme;
 mod traces;
 mod version;
+mod watcher;
 
 use std::process::ExitCode;
 

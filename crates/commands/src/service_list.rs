@@ -1,8 +1,9 @@
 //! The services of the mesh and the tags of its hosts, as several commands show them.
 
-use bellwether_client::{Client, MemberWatch, Service};
+use bellwether_client::{Client, ListWatch, Path, Service};
 use bellwether_message::Hosts;
 use bellwether_message::views::Tags;
+use bellwether_message::views::member_list::MemberList;
 use clap::Args;
 
 use crate::failure::{Failure, print_warnings};
@@ -25,11 +26,15 @@ impl TagOptions {
     }
 
     /// Watches the members with these tags; if there are `hosts`, only those.
-    pub(crate) async fn watch_members(&self, client: &Client, hosts: &[String]) -> Result<MemberWatch, Failure> {
-        let hosts = (!hosts.is_empty()).then(|| hosts.join(","));
-        Ok(client
-            .watch_members(hosts.as_deref(), self.parameter().as_deref())
-            .await?)
+    pub(crate) async fn watch_members(
+        &self,
+        client: &Client,
+        hosts: &[String],
+    ) -> Result<ListWatch<MemberList>, Failure> {
+        let mut query = Path::new("/v1/watch/members").query();
+        query.add_given("hosts", (!hosts.is_empty()).then(|| hosts.join(",")).as_deref());
+        query.add_given("tags", self.parameter().as_deref());
+        Ok(client.watch_list(&query).await?)
     }
 
     /// The hosts with these tags; if there are `names`, only those.

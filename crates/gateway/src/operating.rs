@@ -1,6 +1,8 @@
 //! The routes that show, probe, reload and stop a node.
 
+pub(crate) mod backends;
 pub(crate) mod control;
+pub(crate) mod list_watch;
 pub(crate) mod member_watch;
 pub(crate) mod mesh_view;
 pub(crate) mod metrics;

@@ -34,7 +34,7 @@ use crate::monitoring::{
     alerts, broadcast, cause, circuit_breaker, endpoints, integration, otlp, problems, series, services, silences,
     subscription_health, subsystems, team, thresholds,
 };
-use crate::operating::{control, member_watch, mesh_view, metrics, probes, topics, views};
+use crate::operating::{backends, control, member_watch, mesh_view, metrics, probes, topics, views};
 
 /// Version of the OpenAPI specification.
 const OPENAPI: &str = "3.1.0";
@@ -78,6 +78,7 @@ fn all() -> Vec<Route> {
         mesh_view::routes(),
         views::routes(),
         member_watch::routes(),
+        backends::routes(),
         topics::routes(),
         probes::routes(),
         metrics::routes(),

@@ -7,11 +7,12 @@ mod reader;
 use std::sync::Arc;
 
 use bellwether_broker::{Attempt, PublishError};
-use bellwether_bus::{Adapter, Bus, Error, Failures, Feed, Flow, Key, MemberList, Received, Wanted};
+use bellwether_bus::{
+    Adapter, BackendList, Bus, Error, Failures, Feed, Flow, Key, Lists, MemberList, Received, Wanted,
+};
 use bellwether_message::{Draft, Instance, MessageId};
 use bellwether_streams::Bucket;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,7 @@ use self::flow::NodeFlow;
 use self::key::NodeKey;
 use self::reader::Reader;
 use crate::messaging::publishing::Searched;
-use crate::monitoring::member_lists::MemberLists;
+use crate::monitoring::member_lists::{MemberLists, Newest};
 use crate::node::Node;
 
 const NOT_JOINED: &str =
@@ -56,12 +57,12 @@ impl Adapter for OfNode {
         Box::pin(async move { Ok(Box::new(Reader::open(&self.0, wanted).await?) as _) })
     }
 
-    fn watch_members(&self) -> BoxFuture<'_, Result<BoxStream<'static, Result<MemberList, Error>>, Error>> {
-        let lists = stream::unfold(self.1.subscribe(&self.0), |newest| async {
-            let mut newest = newest.changed().await?;
-            Some((newest.list().map(|list| Ok(MemberList::clone(&list))), newest))
-        });
-        Box::pin(async { Ok(lists.filter_map(std::future::ready).boxed()) })
+    fn watch_members(&self) -> BoxFuture<'_, Result<Lists<MemberList>, Error>> {
+        Box::pin(async { Ok(lists_of(self.1.subscribe(&self.0))) })
+    }
+
+    fn watch_backends(&self, _service: &str) -> BoxFuture<'_, Result<Lists<BackendList>, Error>> {
+        Box::pin(async { Ok(lists_of(self.1.subscribe_to_backends(&self.0))) })
     }
 
     fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error> {
@@ -83,6 +84,14 @@ impl Adapter for OfNode {
             Err(Error::Uncertain(words.into()))
         })
     }
+}
+
+fn lists_of<L: Clone + Send + Sync + 'static>(newest: Newest<L>) -> Lists<L> {
+    let lists = stream::unfold(newest, |newest| async {
+        let mut newest = newest.changed().await?;
+        Some((newest.list().map(|list| Ok(L::clone(&list))), newest))
+    });
+    lists.filter_map(std::future::ready).boxed()
 }
 
 /// Waits for the first join if the node has just started. Otherwise a short program would find no responders, or exit before

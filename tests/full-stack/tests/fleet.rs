@@ -1,6 +1,7 @@
 //! The life of a fleet: hosts reboot, get other addresses, are replaced and cut off, and stay one mesh.
 
 mod advice;
+mod backends;
 mod carriers;
 mod confirming;
 mod crowd;

@@ -172,7 +172,8 @@ fn start_recipe(lab: &Lab, nodes: &[Process], after: &str, program: &str, script
         &format!("#!/bin/sh\necho $BELLWETHER_NODE >> runs\n{script}\n"),
     );
     fs::set_permissions(file, fs::Permissions::from_mode(0o700)).unwrap();
-    let line = PAGE.lines().find_map(|line| line.strip_prefix(after)).unwrap();
+    let mut lines = PAGE.lines().filter_map(|line| line.strip_prefix(after));
+    let line = lines.find(|line| line.contains(program)).unwrap();
     let line = format!(
         "exec {}",
         line.replace("/usr/local/bin/", "./").replace("/usr/bin/", "")

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bellwether_bus::Cursor;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{Notice, Socket};
@@ -76,7 +76,7 @@ impl Queue {
 }
 
 fn is_report(event: &Event) -> bool {
-    matches!(event, Event::Notice(notice, _) if matches!(**notice, Notice::Subscribed { .. } | Notice::Members(_)))
+    matches!(event, Event::Notice(notice, _) if matches!(**notice, Notice::Subscribed { .. } | Notice::Members(_) | Notice::Backends(_)))
 }
 
 impl Channel {
@@ -88,11 +88,9 @@ impl Channel {
             .await
     }
 
-    /// Watches the members. Cancel safe.
-    pub(crate) async fn watch_members(client: Client) -> Result<Self, CallError> {
-        client
-            .until_back(|| Self::open(&client, json!({"op": "watch_members"}), None))
-            .await
+    /// Sends a frame that watches a list, and lacks only its id. Cancel safe.
+    pub(crate) async fn watch(client: Client, frame: Value) -> Result<Self, CallError> {
+        client.until_back(|| Self::open(&client, frame.clone(), None)).await
     }
 
     async fn open(client: &Client, mut frame: Value, max_credit: Option<usize>) -> Result<Self, CallError> {

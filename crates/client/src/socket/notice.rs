@@ -1,6 +1,7 @@
 //! The frames of JSON that a node sends on a socket.
 
 use bellwether_message::NodeId;
+use bellwether_message::views::backends::BackendList;
 use bellwether_message::views::member_list::MemberList;
 use bellwether_message::views::{EpochEnded, Gap};
 use hyper::StatusCode;
@@ -49,6 +50,7 @@ pub(crate) enum Notice {
         epoch_ended: EpochEnded,
     },
     Members(MemberList),
+    Backends(BackendList),
     /// A subscription was refused.
     Error(Refusal),
     /// The node has ended a subscription.

@@ -45,7 +45,7 @@ list_routes! {
     /// `publish` and `ping`; the node sends `hello`, `subscribed`, `deliver`, `gap`, `epoch_ended`, `live`,
     /// `unsubscribed`, `ended`, `published`, `error` and `pong`. To work on a group, the client sends `work`,
     /// `capacity`, `done`, `retry`, `working` and `give_up`; the node sends `started`, `job` and `answered`. After
-    /// `watch_members`, the node sends `members`.
+    /// `watch_members`, the node sends `members`, and after `watch_backends`, `backends`.
     /// 101 - the connection is now a WebSocket
     GET "/v1/socket" socket = socket, is staying for_users, errors BadUpgrade;
 }

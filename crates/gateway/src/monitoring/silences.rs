@@ -23,13 +23,14 @@ list_routes! {
     /// ?all boolean - also those that have ended within five days
     /// 200 Silence[] - those that hold, then those that begin later
     /// Silence = {id reason created_by: text, state: 'active'|'pending'|'ended', select: Selector,
-    ///   created_at starts_at ends_at: time, ended_by: text|null, missing? warnings?: text[]}
+    ///   created_at starts_at ends_at: time, ended_by: text|null, maintenance?: boolean, missing? warnings?: text[]}
     /// Selector = exactly {services? hosts? tags? keys?: text[]}
     GET "/v1/silences" silences = list, errors BadQuery;
 
     /// Keep some alerts from on-call services for a time
     /// An alert must match each field of `select`, and there one of the values. Tags are written NAME=VALUE.
-    /// body exactly {select: Selector, for: text (30m), reason: text (deploy), starts_at?: time|null}
+    /// With `maintenance`, it also takes the selected backends out of their balancers. Adding and ending that needs `administer`, too.
+    /// body exactly {select: Selector, for: text (30m), reason: text (deploy), starts_at?: time|null, maintenance?: boolean}
     /// 200 Silence - it holds at all nodes but the `missing`
     POST "/v1/silences" add_silence = add, needs Silence, errors BadQuery UnknownType TooManySilences;
 
@@ -54,6 +55,8 @@ struct Wanted {
     duration: String,
     reason: String,
     starts_at: Option<Timestamp>,
+    #[serde(default)]
+    maintenance: bool,
 }
 
 async fn list(Call { api, client, query }: Call<SilencesQuery>) -> Result<Response, Refusal> {
@@ -70,6 +73,10 @@ async fn add(Call { api, client, .. }: Call, body: Body) -> Result<Response, Ref
         quantity::duration(&wanted.duration).ok_or_else(|| not_a_duration("for", "30m", &wanted.duration))?;
     let mut new = NewSilence::new(wanted.select, duration, wanted.reason);
     new.starts_at = wanted.starts_at;
+    new.maintenance = wanted.maintenance;
+    if new.maintenance {
+        client.may_administer()?;
+    }
     let change = api
         .node
         .alerts()
@@ -83,7 +90,11 @@ async fn add(Call { api, client, .. }: Call, body: Body) -> Result<Response, Ref
 async fn end(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_silence()?;
     let id = path_parameter(path)?;
-    let change = api.node.alerts().silences().end(&id, client.name()).await;
+    let silences = api.node.alerts().silences();
+    if silences.list().iter().any(|it| it.id == id && it.maintenance) {
+        client.may_administer()?;
+    }
+    let change = silences.end(&id, client.name()).await;
     Ok(json(&change.map_err(|err| refusal(&err))?))
 }
 

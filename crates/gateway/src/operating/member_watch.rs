@@ -1,21 +1,15 @@
 //! `GET /v1/watch/members`: the selected members, at once and after each change. WebSockets use the same watch.
 
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::member_lists::Newest;
-use bellwether_access::{Caller, Permit, Session};
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::Refusal;
 use bellwether_message::views::member_list::{MemberList, changes_between};
-use futures_core::future::BoxFuture;
 use serde::Deserialize;
 
 use crate::api::Api;
-use crate::http::request::{Call, accepts_sse};
-use crate::http::stream::{self, Items, Output};
-use crate::http::stream_format::StreamFormat;
+use crate::http::request::Call;
+use crate::operating::list_watch::{self, Selection};
 use crate::operating::views::HostSelection;
 use crate::routes::list_routes;
 
@@ -43,82 +37,27 @@ struct WatchQuery {
 }
 
 async fn watch_members(Call { api, client, query }: Call<WatchQuery>, headers: HeaderMap) -> Result<Response, Refusal> {
-    let format = match query.format.as_deref() {
-        Some("sse") => StreamFormat::Sse,
-        None if accepts_sse(&headers) => StreamFormat::Sse,
-        None | Some("ndjson") => StreamFormat::Ndjson,
-        Some(_) => return Err(Refusal::bad_query("`format` must be ndjson or sse")),
-    };
+    let format = list_watch::format(query.format.as_deref(), &headers)?;
     let selection = HostSelection::parse(query.hosts.as_deref(), query.tags.as_deref())?;
-    let watch = MemberWatch::open(&api, client.session(), selection)?;
-    Ok(stream::respond(watch, format, &client))
+    list_watch::respond(&api, &client, selection, format)
 }
 
-/// The watch of one client. It has no queue: a client that reads slowly skips lists.
-pub(crate) struct MemberWatch {
-    selection: HostSelection,
-    /// The list of all members from which the previous item was made. Shared with other watchers.
-    sent: Option<Arc<MemberList>>,
-    next: BoxFuture<'static, Option<Newest>>,
-    _permit: Permit,
-}
+impl Selection for HostSelection {
+    type List = MemberList;
 
-impl MemberWatch {
-    pub(crate) fn open(api: &Api, session: &Session, selection: HostSelection) -> Result<Self, Refusal> {
-        session.caller().may_look()?;
-        Ok(Self {
-            _permit: session.permit_subscription()?,
-            selection,
-            sent: None,
-            next: Box::pin(api.member_lists.subscribe(&api.node).changed()),
-        })
-    }
+    const EVENT: &str = "members";
 
-    /// The next list that differs for this client. After an error, it must not be polled again.
-    pub(crate) fn poll_list(&mut self, context: &mut Context<'_>) -> Poll<Result<MemberList, Refusal>> {
-        loop {
-            let Some(mut newest) = ready!(self.next.as_mut().poll(context)) else {
-                return Poll::Ready(Err(Refusal::new(Reason::Stopping, "the node is shutting down")));
-            };
-            let all = newest.list();
-            self.next = Box::pin(newest.changed());
-            let Some(all) = all else { continue };
-            let mut list = self.select(&all);
-            let Some(before) = self.sent.replace(all) else {
-                return Poll::Ready(Ok(list));
-            };
-            list.changes = changes_between(&self.select(&before).members, &list.members);
-            if !list.changes.is_empty() || list.cut_off != before.cut_off {
-                return Poll::Ready(Ok(list));
-            }
-        }
+    fn subscribe(api: &Api) -> Newest<MemberList> {
+        api.member_lists.subscribe(&api.node)
     }
 
     fn select(&self, all: &MemberList) -> MemberList {
-        let members = all.members.iter().filter(|it| self.selection.has(&it.node, &it.tags));
+        let members = all.members.iter().filter(|it| self.has(&it.node, &it.tags));
         MemberList::new(members.cloned().collect(), all.cut_off)
     }
-}
 
-impl Items for MemberWatch {
-    const TURN_ITEMS: usize = 1;
-
-    /// Writes only heartbeats: at the beginning, no list has been sent.
-    fn begin(&mut self, out: &mut Output) {
-        if let Some(all) = &self.sent {
-            out.format.item("members", &self.select(all), out.chunk.tail());
-        }
-    }
-
-    fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
-        match self.poll_list(context) {
-            Poll::Ready(Ok(list)) => out.format.item("members", &list, out.chunk.tail()),
-            Poll::Ready(Err(refusal)) => out.refuse(&refusal),
-            Poll::Pending => {}
-        }
-    }
-
-    fn check_access(&self, caller: &Caller) -> Result<(), Refusal> {
-        Ok(caller.may_look()?)
+    fn news(before: &MemberList, mut list: MemberList) -> Option<MemberList> {
+        list.changes = changes_between(&before.members, &list.members);
+        (!list.changes.is_empty() || list.cut_off != before.cut_off).then_some(list)
     }
 }

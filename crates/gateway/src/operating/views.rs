@@ -106,7 +106,7 @@ pub(crate) async fn members(Call { api, client, query }: Call<MembersQuery>) -> 
 
 /// The hosts that the parameters `hosts` and `tags` select; all, if neither is given.
 #[derive(Debug)]
-pub(crate) struct HostSelection(Hosts);
+pub(crate) struct HostSelection(pub(super) Hosts);
 
 impl HostSelection {
     pub(crate) fn parse(hosts: Option<&str>, tags: Option<&str>) -> Result<Self, Refusal> {

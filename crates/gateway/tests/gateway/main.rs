@@ -10,6 +10,7 @@ mod websocket;
 mod access;
 mod alerts;
 mod audit;
+mod backends;
 mod backup;
 mod batch;
 mod bodies;

@@ -108,7 +108,8 @@ async fn every_state_of_the_mesh_is_described() {
     for (path, operations) in without_parameters {
         // These answers do not end.
         if operations.get("get").is_some()
-            && !["/v1/subscribe", "/v1/socket", "/v1/watch/members"].contains(&path.as_str())
+            && !["/v1/subscribe", "/v1/socket"].contains(&path.as_str())
+            && !path.starts_with("/v1/watch/")
         {
             client.get(path).await;
         }

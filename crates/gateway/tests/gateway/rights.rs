@@ -162,6 +162,7 @@ async fn each_request_of_a_websocket_needs_the_rights_that_the_table_names() {
             "publish" => json!({"op": "publish", "ref": "1", "instance": "events", "topic": "t", "payload": 1}),
             "subscribe" => json!({"op": "subscribe", "id": "s", "patterns": ["events/orders:*"]}),
             "watch_members" => json!({"op": "watch_members", "id": "m"}),
+            "watch_backends" => json!({"op": "watch_backends", "id": "b"}),
             "work" => json!({"op": "work", "id": "w", "group": "mail"}),
             "work with patterns" => json!({"op": "work", "id": "w", "group": "new", "patterns": ["events/new"]}),
             other => panic!("no frame for `{other}`"),

@@ -20,6 +20,8 @@ mod zone;
 
 // For the gateway and the commands.
 #[doc(hidden)]
+pub mod backends;
+#[doc(hidden)]
 pub mod member_list;
 #[doc(hidden)]
 pub mod report;

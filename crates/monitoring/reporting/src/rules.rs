@@ -37,6 +37,7 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+pub mod backends;
 pub mod cluster_watch;
 pub mod lateness;
 pub mod losses;

@@ -1,12 +1,14 @@
 //! The health of the services of the mesh, and the tags of its hosts.
 //!
-//! Each node keeps the last health of the services that report through it. A list asks all nodes.
+//! Each node keeps the last health of the services that report through it. A list of their health asks all nodes, and a list of
+//! backends none.
 
 mod alerting;
 mod asking;
 mod deputies;
 mod file;
 mod moving;
+mod offering;
 mod orphans;
 mod stopped;
 
@@ -24,6 +26,8 @@ pub use bellwether_message::views::{
     HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags,
 };
 use bellwether_message::{Draft, NodeId};
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use self::alerting::{Alerting, removing};
 #[doc(inline)]
@@ -31,12 +35,15 @@ pub use self::asking::Forgotten;
 use self::deputies::Deputies;
 use self::file::ServicesFile;
 pub(crate) use self::file::write_last;
+use self::offering::Offering;
 use crate::alerts::AlertsPart;
-use crate::alerts::silences::OwnProfile;
 use crate::context::Part;
-use crate::rules::services::{Cards, CheckAlert, MAX_ENTRIES, Refused, Report, ServiceTable, Stop};
+use crate::rules::backends::{BackendFacts, is_own_host};
+use crate::rules::services::{Cards, CheckAlert, Entry, MAX_ENTRIES, Refused, Report, ServiceTable, Stop};
 
 const PERIOD: Duration = Duration::from_secs(1);
+/// Shortest time between two changes of the profile, so that services that fail together cost few of them.
+const GATHER_FOR: Duration = Duration::from_millis(250);
 /// The grace of a declared job is part of its deadline, and a failed run stays failed. So its alert waits only for the next tick.
 const JOB_ALERT_AFTER: Duration = Duration::from_millis(100);
 /// Log lines about reports that the table refuses.
@@ -44,7 +51,7 @@ const LOGGING: TokenBucket = TokenBucket::one_in(Duration::from_secs(300), 0);
 
 pub(crate) type ServicesPart = Part<ServicesState, AlertsPart>;
 
-/// What a node knows of services. No other lock is taken while one of its locks is held.
+/// What a node knows of services. No other lock is taken while one of its locks is held, except for `offering`.
 #[derive(Debug)]
 pub(crate) struct ServicesState {
     table: Mutex<ServiceTable>,
@@ -55,6 +62,9 @@ pub(crate) struct ServicesState {
     stops: Mutex<Vec<(Stop, Duration)>>,
     file: Mutex<ServicesFile>,
     logging: Mutex<TokenBucket>,
+    offering: Mutex<Offering>,
+    /// Notified when a service has another fitness, which balancers must learn before the next tick.
+    has_new_fitness: Notify,
 }
 
 impl Default for ServicesState {
@@ -66,6 +76,8 @@ impl Default for ServicesState {
             stops: Mutex::default(),
             file: Mutex::default(),
             logging: Mutex::new(LOGGING),
+            offering: Mutex::default(),
+            has_new_fitness: Notify::new(),
         }
     }
 }
@@ -86,8 +98,8 @@ impl ServicesPart {
         let Some(report) = Report::read(draft, self.id()) else {
             return;
         };
-        let (state, at, now) = (&self.state, self.now(), self.uptime());
-        let kept = state.table.lock().on_report(report.clone(), false, at, now);
+        let (state, now) = (&self.state, self.uptime());
+        let kept = self.keep_report(report.clone(), false);
         if kept != Err(Refused::Foreign) {
             alerting::end_store_failure(self, &report);
         }
@@ -105,6 +117,18 @@ impl ServicesPart {
         }
     }
 
+    fn keep_report(&self, report: Report, is_check: bool) -> Result<(), Refused> {
+        let (at, now) = (self.now(), self.uptime());
+        let key = (report.service.clone(), report.node.clone());
+        let mut table = self.state.table.lock();
+        let before = table.entry(&key).and_then(Entry::as_backend);
+        table.on_report(report, is_check, at, now)?;
+        if table.entry(&key).and_then(Entry::as_backend) != before {
+            self.state.has_new_fitness.notify_one();
+        }
+        Ok(())
+    }
+
     /// Removes a service if a message that this node has published says that it has stopped in order.
     pub(crate) fn record_stop(&self, draft: &Draft) {
         if let Some(stop) = Stop::read(draft, self.id()) {
@@ -112,6 +136,7 @@ impl ServicesPart {
             let here = (stop.node.is_none() && stop.is_for_any_topic()).then_some(&*stop.service);
             let hosts = removing(self, here, |table| table.on_stop(&stop, now));
             moving::pass_on(self, &stop, hosts);
+            self.state.has_new_fitness.notify_one();
         }
     }
 
@@ -139,6 +164,8 @@ impl Services {
     /// Names the checks that the program runs for this node. The services of its earlier checks are removed.
     #[doc(hidden)]
     pub fn set_checks(&self, checks: &BTreeMap<String, CheckSettings>) {
+        let address = self.node.mesh().map(|mesh| mesh.address().ip());
+        let is_own = |checked: &str| is_own_host(checked, self.node.id().as_str(), address);
         let alerts = checks.iter().map(|(name, check)| {
             let severity = check.options().severity();
             let (grace, missed_after_ms) = match check.kind() {
@@ -151,6 +178,7 @@ impl Services {
                     severity,
                     grace,
                     missed_after_ms,
+                    port: check.port(is_own),
                 },
             )
         });
@@ -168,13 +196,31 @@ impl Services {
         if let Err(err) = node.publish_traced(message_type.instance, &draft) {
             tracing::debug!(check = name, %err, "cannot publish the result of a check");
         }
-        let (default_grace, at, now) = (node.default_grace(), node.now(), node.uptime());
-        let mut table = node.state.table.lock();
-        table.on_report(Report::read(&draft, node.id())?, true, at, now).ok()?;
+        node.keep_report(Report::read(&draft, node.id())?, true).ok()?;
+        let (default_grace, now) = (node.default_grace(), node.uptime());
+        let table = node.state.table.lock();
         let grace = table.check_alert(name).grace.unwrap_or(default_grace);
         table
             .entry(&(name.to_owned(), node.id().to_string()))?
             .look_again_within(grace, now)
+    }
+
+    /// What this node knows of the backends of the mesh.
+    #[doc(hidden)]
+    pub fn backend_facts(&self) -> BackendFacts {
+        self.node.uses.backend_facts()
+    }
+
+    /// Whether a balancer may be using a service of this host.
+    #[doc(hidden)]
+    pub fn has_backends(&self) -> bool {
+        offering::has_backends(&self.node)
+    }
+
+    /// Call it before a stop that leaves the services running. Otherwise they are out as soon as it begins.
+    #[doc(hidden)]
+    pub async fn stay_in_during_restart(&self) {
+        offering::stay_in(&self.node).await;
     }
 
     /// Gives the names of this node's services to many other nodes, before a clean stop.
@@ -198,7 +244,6 @@ pub(crate) async fn run(node: ServicesPart) {
     removing(&node, None, ServiceTable::remove_former_checks);
     let watching = async {
         let (mut ticks, mut alerting) = (node.interval(PERIOD), Alerting::default());
-        let mut profile = OwnProfile::default();
         loop {
             ticks.tick().await;
             let (at, now) = (node.now(), node.uptime());
@@ -208,14 +253,15 @@ pub(crate) async fn run(node: ServicesPart) {
             if !node.doubts_itself() {
                 state.table.lock().on_tick(at, now);
             }
-            let names = state
-                .table
-                .lock()
-                .entries()
-                .map(|entry| entry.service.clone())
-                .collect();
-            profile.check(&node.uses, names);
+            offering::share(&node);
             alerting.check(&node);
+        }
+    };
+    let offering = async {
+        loop {
+            state.has_new_fitness.notified().await;
+            offering::share(&node);
+            sleep(GATHER_FOR).await;
         }
     };
     // Apart from the alerts, which must not wait for a disk or a peer.
@@ -229,6 +275,7 @@ pub(crate) async fn run(node: ServicesPart) {
     };
     tokio::join!(
         watching,
+        offering,
         keeping,
         moving::run(&node),
         stopped::run(&node),

@@ -3,18 +3,24 @@
 //! A node that is cut off finds the members down one after the other, and knows that it is cut off only after the last. So a
 //! loss is passed on only once another member has answered.
 
+mod backends;
+mod newest;
+
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Mesh, NoAnswer, Raw, Subject};
+use bellwether_message::views::backends::BackendList;
 use bellwether_message::views::member_list::{MemberList, WatchedMember};
 use bellwether_message::views::roster::LifeState;
 use rand::seq::IteratorRandom;
 use tokio::sync::watch;
+use tokio::time::Interval;
 use tokio_util::sync::CancellationToken;
 
+pub use self::newest::Newest;
+use self::newest::OnDemand;
 use crate::node::Node;
 
 /// Interval at which the members are listed while they are watched. Changes of tags wake nobody.
@@ -28,61 +34,38 @@ const TAGS_WITHIN: Duration = Duration::from_secs(1);
 /// Time in which the members that run are linked again, after the first of them. Dials leave pauses of up to four seconds.
 const RELINKED_WITHIN: Duration = Duration::from_secs(5);
 
-type Lists = watch::Receiver<Option<Arc<MemberList>>>;
-
-/// Runs one task that lists the members, as long as there is a watcher.
+/// Runs one task that lists the members, and one that lists the backends, each as long as it has a watcher.
 pub struct MemberLists {
-    running: Mutex<Weak<Lists>>,
-    stop: CancellationToken,
+    members: OnDemand<MemberList>,
+    backends: OnDemand<BackendList>,
 }
 
 impl MemberLists {
     pub fn new(stop: CancellationToken) -> Self {
-        let running = Mutex::default();
-        Self { running, stop }
+        Self {
+            members: OnDemand::new(stop.clone()),
+            backends: OnDemand::new(stop),
+        }
     }
 
-    pub fn subscribe(&self, node: &Node) -> Newest {
-        let mut running = self.running.lock();
-        let shared = running.upgrade().unwrap_or_else(|| {
-            let (sender, receiver) = watch::channel(None);
-            tokio::spawn(
-                self.stop
-                    .clone()
-                    .run_until_cancelled_owned(follow(node.clone(), sender)),
-            );
-            Arc::new(receiver)
-        });
-        *running = Arc::downgrade(&shared);
-        let mut lists = Lists::clone(&shared);
-        lists.mark_changed();
-        Newest { lists, _shared: shared }
+    pub fn subscribe(&self, node: &Node) -> Newest<MemberList> {
+        self.members.subscribe(|sender| follow(node.clone(), sender))
+    }
+
+    pub fn subscribe_to_backends(&self, node: &Node) -> Newest<BackendList> {
+        (self.backends).subscribe(|sender| backends::follow(node.clone(), self.subscribe(node), sender))
     }
 }
 
-/// One watcher's handle of the newest list.
-pub struct Newest {
-    lists: Lists,
-    _shared: Arc<Lists>,
-}
-
-impl Newest {
-    /// `None` before the first list.
-    pub fn list(&mut self) -> Option<Arc<MemberList>> {
-        self.lists.borrow_and_update().clone()
-    }
-
-    /// Waits for another list. `None` once the node stops.
-    pub async fn changed(mut self) -> Option<Self> {
-        self.lists.changed().await.ok().map(|()| self)
+fn interval(node: &Node, period: Duration) -> Interval {
+    match node.mesh() {
+        Some(mesh) => mesh.interval(period),
+        None => tokio::time::interval(period),
     }
 }
 
 async fn follow(node: Node, sender: watch::Sender<Option<Arc<MemberList>>>) {
-    let mut ticks = match node.mesh() {
-        Some(mesh) => mesh.interval(LIST_EVERY),
-        None => tokio::time::interval(LIST_EVERY),
-    };
+    let mut ticks = interval(&node, LIST_EVERY);
     let mut trust = Trust::default();
     while !sender.is_closed() {
         ticks.tick().await;

@@ -57,6 +57,10 @@ layer! {
     /// degraded. Default: see `http` and `command`.
     degraded_is_unhealthy: bool = true => options.degraded_is_unhealthy {};
 
+    /// The port at which other hosts reach the service, for `bellwether services --backends`.
+    /// Default: that of `http` or `tcp`, if they name this host.
+    port: u64 = 8080 => port { range: within(1, 65_535, "as a port"), };
+
     /// Severity of the alert about the unhealthy service: "warning", "error" or "critical".
     severity: String = "error" => options.severity {};
 
@@ -98,6 +102,7 @@ pub struct CheckSettings {
     command: Option<Vec<String>>,
     unit: Option<String>,
     every: Option<Duration>,
+    port: Option<u16>,
     options: CheckOptions,
     /// Time from the start of one run to the start of the next.
     pub interval: Duration,
@@ -157,6 +162,18 @@ impl CheckSettings {
         }
     }
 
+    /// The port at which other hosts reach the service. `is_own` says whether a name or an address means this host.
+    #[doc(hidden)]
+    pub fn port(&self, is_own: impl Fn(&str) -> bool) -> Option<u16> {
+        let checked: Option<Url> = match self.probe() {
+            Ok(Probe::Http(url)) => Some(url),
+            Ok(Probe::Tcp(address)) => format!("http://{address}").parse().ok(),
+            Ok(Probe::Command(..)) | Err(_) => None,
+        };
+        self.port
+            .or(checked.filter(|url| is_own(url.host())).map(|url| url.port()))
+    }
+
     pub(super) fn is_job(&self) -> bool {
         self.every.is_some()
     }
@@ -165,6 +182,7 @@ impl CheckSettings {
         let of_runs = [
             ("interval_ms", self.interval != DEFAULT_INTERVAL),
             ("timeout_ms", self.timeout != DEFAULT_TIMEOUT),
+            ("port", self.port.is_some()),
             (
                 "degraded_is_unhealthy",
                 self.options.degraded_is_unhealthy == Some(true),
@@ -246,6 +264,7 @@ pub(super) fn resolve(
             command: None,
             unit: None,
             every: None,
+            port: None,
             options: CheckOptions::default(),
             interval: DEFAULT_INTERVAL,
             timeout: DEFAULT_TIMEOUT,

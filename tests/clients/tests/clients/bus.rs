@@ -41,6 +41,8 @@ for_both! {
     a_request_to_many_runs_only_on_the_selected_hosts,
     the_asker_is_told_of_a_reply_that_is_too_large,
     members_are_selected_by_their_tags,
+    the_backends_of_a_service_follow_its_reports,
+    work_runs_under_a_lock_and_is_dropped_when_that_is_lost,
     a_bus_outlives_the_runtime_of_its_first_request,
     a_slow_reader_is_told_of_each_lost_message,
     a_disconnected_reader_goes_on,
@@ -291,6 +293,47 @@ async fn members_are_selected_by_their_tags(source: Source) {
             [expected]
         );
     }
+}
+
+async fn the_backends_of_a_service_follow_its_reports(source: Source) {
+    let mesh = mesh(source).await;
+    mesh.peer.run("integration enable").await.expect(0, &[]);
+    let mut lists = mesh.bus.watch_backends("shop", &[("role", "web")]).await.unwrap();
+    for (service, status, is_in) in [
+        ("db", "healthy", None),
+        ("shop", "healthy", Some(true)),
+        ("shop", "down", Some(false)),
+    ] {
+        let report = format!(r#"{{"component":"{service}","status":"{status}","details":{{"port":8080}}}}"#);
+        let broadcast = mesh.peer.run(&format!("broadcast health_update {report}")).await;
+        broadcast.expect(0, &[]);
+        let expected = Vec::from_iter(is_in.map(|is_in| ("shop".to_owned(), 8080, is_in)));
+        loop {
+            let list = next(&mut lists).await.unwrap();
+            let backends = list.backends.iter().map(|it| (it.service.clone(), it.port, it.is_in()));
+            if !list.cut_off && Vec::from_iter(backends) == expected {
+                break;
+            }
+        }
+    }
+}
+
+async fn work_runs_under_a_lock_and_is_dropped_when_that_is_lost(source: Source) {
+    let mesh = mesh(source).await;
+    let refused = mesh.bus.with_lock("job", "own", async |_| ()).await.unwrap_err();
+    assert!(refused.to_string().contains("cannot take the lock `job`"), "{refused}");
+    mesh.peer.run("kv create locks").await.expect(0, &[]);
+    let contend = async |_| mesh.peer.run("lock -n job -- true").await;
+    let contender = eventually("the bucket is known", async || {
+        mesh.bus.with_lock("job", "own", contend).await.ok()
+    });
+    contender.await.expect(1, &["is held by own"]);
+    mesh.peer.run("lock -n job -- true").await.expect(0, &[]);
+    let robbed = mesh.bus.with_lock("job", "own", async |_| {
+        mesh.peer.run("kv set locks job other").await.expect(0, &[]);
+        std::future::pending::<()>().await;
+    });
+    assert!(matches!(soon("the loss", robbed).await, Err(Error::LockLost { .. })));
 }
 
 async fn a_bus_outlives_the_runtime_of_its_first_request(source: Source) {
@@ -595,6 +638,14 @@ async fn nodes_in_memory_run_side_by_side_and_leave_no_files() {
     })
     .await;
     assert!(other.data_dir().exists());
+}
+
+#[test]
+fn a_node_in_memory_that_ends_with_its_runtime_leaves_no_files() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let folder = runtime.block_on(async { Node::in_memory().await.unwrap().data_dir().to_owned() });
+    drop(runtime);
+    assert!(!folder.exists());
 }
 
 async fn invalid_input_publishes_nothing(source: Source) {

@@ -8,9 +8,10 @@ use crate::program::installed;
 /// Number of generated requests per operation in the fuzzing phase.
 const MAX_EXAMPLES: &str = "10";
 
-/// Paths that are not tested. The responses of `/v1/watch/members`, `/v1/subscribe` and `/v1/mesh` do not end,
+/// Paths that are not tested. The responses of `/v1/watch/…`, `/v1/subscribe` and `/v1/mesh` do not end,
 /// `/v1/socket` becomes a WebSocket, and `/v1/drain` and `/v1/leave` stop the node.
-const LEFT_OUT: [&str; 6] = [
+const LEFT_OUT: [&str; 7] = [
+    "/v1/watch/backends",
     "/v1/watch/members",
     "/v1/subscribe",
     "/v1/socket",

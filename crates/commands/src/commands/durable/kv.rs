@@ -1,5 +1,7 @@
 //! `bellwether kv`: key-value buckets.
 
+mod watch;
+
 use std::time::Duration;
 
 use bellwether_client::{BucketChange, BucketHandle, BucketValue, Client, Path};
@@ -11,9 +13,8 @@ use serde_json::{Value, json};
 use super::streams::{age, copies, keep_default_copies, limit, print_settings, print_with_problems, with_home};
 use crate::ask::{Fields, Method, NodeOptions, given};
 use crate::commands::messaging::request::write_payload;
-use crate::commands::messaging::subscribe::notice::print_cut;
 use crate::duration;
-use crate::failure::{Failure, print_warnings};
+use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::{Format, Output, print, printable};
 use crate::table::Columns;
@@ -83,6 +84,10 @@ enum Action {
         /// Exit after this many lines
         #[arg(long, value_name = "N")]
         count: Option<u64>,
+        /// Run this shell command at the start and after changes, with all keys and values as JSON on standard input. Runs never
+        /// overlap, and a failed run is repeated
+        #[arg(long, value_name = "COMMAND", conflicts_with = "count")]
+        command: Option<String>,
     },
     /// Delete a bucket with all its values
     Delete {
@@ -160,7 +165,7 @@ impl Kv {
                 }
                 output.flush()
             }),
-            Some(Action::Watch { bucket, count }) => self.watch(bucket, *count),
+            Some(Action::Watch { bucket, count, command }) => self.watch(bucket, *count, command.as_deref()),
             Some(Action::Delete { bucket }) => {
                 let answer = self.node.ask(Method::Delete, &path_of(bucket), "")?;
                 answer.print_as(format_args!("deleted {bucket}"))
@@ -240,52 +245,9 @@ impl Kv {
         output.flush()
     }
 
-    fn watch(&self, bucket: &str, count: Option<u64>) -> Result<(), Failure> {
-        self.node.with_lasting_client(count.is_none(), async |client| {
-            let mut changes = match client.bucket(bucket).watch().await {
-                // That error names the stream. One for the list of keys names the bucket, and needs the same right.
-                Err(err) if err.reason() != Some("denied") => {
-                    let keys: Result<Value, _> = client.get(&path_of(bucket).segment("keys")).await;
-                    return Err(keys.err().unwrap_or(err).into());
-                }
-                opened => opened?,
-            };
-            let (mut output, mut printed) = (Output::stdout(), 0);
-            while count != Some(printed) {
-                let Some(change) = changes.next().await else { break };
-                let change = change?;
-                if let BucketChange::CutOff { is_over } = change {
-                    print_cut(is_over);
-                    continue;
-                }
-                if let BucketChange::Missed { first, last } = change {
-                    print_warnings([format!(
-                        "changes between revision {first} and {last} were removed before they were read"
-                    )]);
-                    continue;
-                }
-                self.line(&mut output, &change)?;
-                output.flush()?;
-                printed += 1;
-            }
-            Ok(())
-        })
-    }
-
     fn line(&self, output: &mut Output, change: &BucketChange) -> Result<(), Failure> {
         match (self.node.format(), change) {
-            (
-                Format::Json,
-                BucketChange::Set(BucketValue {
-                    key, revision, message, ..
-                }),
-            ) => {
-                let before = format!(
-                    r#"{{"key":{},"revision":{revision},"message":"#,
-                    Value::from(key.as_str())
-                );
-                output.line([before.as_bytes(), message.as_json(), b"}"].concat())
-            }
+            (Format::Json, BucketChange::Set(value)) => output.line(as_json(value)),
             (Format::Json, BucketChange::Removed { key, revision, .. }) => {
                 output.line(json!({"key": key, "revision": revision, "removed": true}).to_string())
             }
@@ -304,6 +266,12 @@ impl Kv {
             _ => Ok(()),
         }
     }
+}
+
+fn as_json(value: &BucketValue) -> Vec<u8> {
+    let key = Value::from(value.key.as_str());
+    let before = format!(r#"{{"key":{key},"revision":{},"message":"#, value.revision);
+    [before.as_bytes(), value.message.as_json(), b"}"].concat()
 }
 
 fn reader(client: &Client, bucket: &str, is_stale: bool) -> BucketHandle {

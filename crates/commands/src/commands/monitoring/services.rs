@@ -1,8 +1,10 @@
 //! `bellwether services`: the health of the services on all hosts.
 
+mod backends;
+
 use std::time::Duration;
 
-use bellwether_client::{Client, Path, Service, ServiceHost, ServiceList, ServiceStatus};
+use bellwether_client::{Client, Path, Query, Service, ServiceHost, ServiceList, ServiceStatus};
 use bellwether_message::views::CheckRun;
 use bellwether_message::views::roster::span;
 use bellwether_message::{NodeId, Timestamp};
@@ -40,6 +42,13 @@ pub(crate) struct Services {
     /// Print the list again whenever a status changes
     #[arg(long)]
     watch: bool,
+    /// List where the services with a port can be reached, and which hosts a balancer should use
+    #[arg(long, conflicts_with_all = ["forget", "run_checks"])]
+    backends: bool,
+    /// Run this shell command at the start and after changes, with the list of `--backends` as JSON on standard input. Runs never
+    /// overlap, and a failed run is repeated
+    #[arg(long, value_name = "COMMAND", requires = "watch")]
+    command: Option<String>,
     /// Remove the named services until they report again, which ends their alerts
     #[arg(long, requires = "names", conflicts_with_all = ["watch", "tags"])]
     forget: bool,
@@ -68,12 +77,17 @@ impl Services {
             if self.forget {
                 return self.forget(&client).await;
             }
+            let wants_backends = self.backends || self.command.is_some();
             if self.watch {
                 let mut signals = StopSignals::new()?;
                 return tokio::select! {
-                    failed = self.watch(&client) => failed,
+                    failed = self.watch(&client), if !wants_backends => failed,
+                    failed = self.watch_backends(&client), if wants_backends => failed,
                     _ = signals.next() => Ok(()),
                 };
+            }
+            if wants_backends {
+                return self.list_backends(&client).await;
             }
             let answer = self.node.send(&client, Method::Get, &self.path(), "").await?;
             let list: ServiceList = answer.parse()?;
@@ -107,11 +121,17 @@ impl Services {
         (!self.hosts.is_empty()).then(|| self.hosts.join(","))
     }
 
-    fn path(&self) -> String {
-        let mut query = Path::new("/v1/services").query();
-        query.add_given("names", self.names_parameter().as_deref());
+    /// A request for what the arguments select. `names` is the route's parameter for the services.
+    fn selecting(&self, path: &'static str, names: &'static str) -> Query {
+        let mut query = Path::new(path).query();
+        query.add_given(names, self.names_parameter().as_deref());
         query.add_given("tags", self.tags.parameter().as_deref());
         query.add_given("hosts", self.hosts_parameter().as_deref());
+        query
+    }
+
+    fn path(&self) -> String {
+        let mut query = self.selecting("/v1/services", "names");
         let is_brief = self.names.is_empty() && self.node.format() == Format::Text;
         query.add_given("brief", is_brief.then_some("true"));
         (*query).to_owned()

@@ -57,6 +57,9 @@ struct Add {
     /// Why, for others who see the silence
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reason: String,
+    /// Also take the selected hosts, or their selected services, out of their balancers; needs `--host` or `--tag`
+    #[arg(long, conflicts_with = "keys")]
+    maintenance: bool,
 }
 
 #[derive(Debug, Args)]
@@ -98,6 +101,7 @@ impl Add {
         (select.tags, select.keys) = (self.select.tags, self.select.keys);
         select.check().map_err(arguments::error)?;
         let mut new = NewSilence::new(select, self.duration, self.reason);
+        new.maintenance = self.maintenance;
         new.starts_at = self
             .from
             .map(|text| coming(&text, self.duration))
@@ -110,7 +114,7 @@ impl Add {
                 let (from, until) = (shown(silence.starts_at), shown(silence.ends_at));
                 print_stderr(printable(&format!(
                     "silenced from {from} until {until}: {}",
-                    silence.select
+                    selects(silence)
                 )));
             }
             // Only the id is on standard output, for scripts.
@@ -132,7 +136,7 @@ fn list(node: &NodeOptions, path: &str) -> Result<(), Failure> {
             .into_iter()
             .map(|silence| {
                 let mut row = json!(silence);
-                row["select"] = silence.select.to_string().into();
+                row["select"] = selects(&silence).into();
                 if output::columns().is_some() {
                     row["starts_at"] = shown(silence.starts_at).into();
                     row["ends_at"] = shown(silence.ends_at).into();
@@ -141,6 +145,11 @@ fn list(node: &NodeOptions, path: &str) -> Result<(), Failure> {
             });
         print_table(COLUMNS, &Vec::from_iter(rows))
     })
+}
+
+fn selects(silence: &bellwether_client::Silence) -> String {
+    let maintenance = if silence.maintenance { " (maintenance)" } else { "" };
+    format!("{}{maintenance}", silence.select)
 }
 
 fn print_change(node: &NodeOptions, change: &SilenceChange, text: &str) -> Result<(), Failure> {

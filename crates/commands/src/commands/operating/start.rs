@@ -1,5 +1,6 @@
 //! `bellwether start`: runs a node and its listeners for clients until it is asked to stop.
 
+mod backends;
 mod certificate_watch;
 mod checks;
 mod files;
@@ -326,12 +327,11 @@ async fn run_epoch(
             (Stop::Drain, 2, Err(failure.into()))
         }
     };
-    let stopped = stop(
-        stopping.stop(&node, &endpoints, listeners, mode),
-        signals,
-        signals_to_abort,
-    )
-    .await;
+    let stopping = async {
+        backends::before_stop(&node).await;
+        stopping.stop(&node, &endpoints, listeners, mode).await
+    };
+    let stopped = stop(stopping, signals, signals_to_abort).await;
     if outcome.is_ok() && !node.copies_cut_short().is_empty() {
         systemd.status(CUT_SHORT);
     }

@@ -11,6 +11,7 @@ use crate::http::body::{parse_beside, parse_flat, parse_json};
 use crate::messaging::message_line::MessageLine;
 use crate::messaging::patterns::Patterns;
 use crate::messaging::subscribe::{parse_choice, parse_from};
+use crate::operating::backends::BackendSelection;
 use crate::operating::views::HostSelection;
 
 /// Maximum length of a subscription's id and of `ref`.
@@ -46,6 +47,10 @@ pub(crate) enum ClientFrame<'a> {
     WatchMembers {
         id: String,
         selection: HostSelection,
+    },
+    WatchBackends {
+        id: String,
+        selection: BackendSelection,
     },
 }
 
@@ -151,6 +156,12 @@ enum Fields {
         hosts: Option<String>,
         tags: Option<String>,
     },
+    WatchBackends {
+        id: String,
+        services: Option<String>,
+        hosts: Option<String>,
+        tags: Option<String>,
+    },
 }
 
 impl<'a> ClientFrame<'a> {
@@ -183,14 +194,13 @@ impl<'a> ClientFrame<'a> {
             "publish" => Ok(Self::Publish(Box::new(
                 parse_beside(frame, "payload").map_err(of_frame)?,
             ))),
-            "subscribe" | "credit" | "drain" | "unsubscribe" | "ping" | "work" | "capacity" | "watch_members" => {
-                Self::from_fields(parse(frame)?)
-            }
+            "subscribe" | "credit" | "drain" | "unsubscribe" | "ping" | "work" | "capacity" | "watch_members"
+            | "watch_backends" => Self::from_fields(parse(frame)?),
             answer if ANSWERS.contains(&answer) => Ok(Self::Answer(Box::new(Answered::parse(parse(frame)?)?))),
             other => {
                 let words = format!(
-                    "`op` is `{}`; use subscribe, credit, drain, unsubscribe, publish, watch_members or ping, and for work \
-                     groups work, capacity, done, retry, working or give_up",
+                    "`op` is `{}`; use subscribe, credit, drain, unsubscribe, publish, watch_members, watch_backends or ping, \
+                     and for work groups work, capacity, done, retry, working or give_up",
                     excerpt(other)
                 );
                 Err(Refusal::new(Reason::BadFrame, words))
@@ -256,16 +266,37 @@ impl<'a> ClientFrame<'a> {
                 jobs: check_capacity(n)?,
             },
             Fields::WatchMembers { id, hosts, tags } => {
-                if hosts.iter().chain(&tags).any(|text| text.len() > MAX_SELECTION_BYTES) {
-                    let words = format!("`hosts` and `tags` may each have up to {MAX_SELECTION_BYTES} bytes");
-                    return Err(Refusal::bad_field(words));
-                }
+                check_selection(&[&hosts, &tags])?;
                 let selection = HostSelection::parse(hosts.as_deref(), tags.as_deref());
                 let selection = selection.map_err(|err| Refusal::bad_field(err.words()))?;
                 Self::WatchMembers { id, selection }
             }
+            Fields::WatchBackends {
+                id,
+                services,
+                hosts,
+                tags,
+            } => {
+                check_selection(&[&services, &hosts, &tags])?;
+                let selection = BackendSelection::parse(services.as_deref(), hosts.as_deref(), tags.as_deref());
+                let selection = selection.map_err(|err| Refusal::bad_field(err.words()))?;
+                Self::WatchBackends { id, selection }
+            }
         })
     }
+}
+
+fn check_selection(fields: &[&Option<String>]) -> Result<(), Refusal> {
+    if fields
+        .iter()
+        .copied()
+        .flatten()
+        .any(|text| text.len() > MAX_SELECTION_BYTES)
+    {
+        let words = format!("`services`, `hosts` and `tags` may each have up to {MAX_SELECTION_BYTES} bytes");
+        return Err(Refusal::bad_field(words));
+    }
+    Ok(())
 }
 
 impl Answered {

@@ -59,7 +59,9 @@ impl ProtocolState {
             ClientFrame::Subscribe(subscribe) => {
                 (&subscribe.id, self.add_subscription(&subscribe.id, subscribe.credit))
             }
-            ClientFrame::WatchMembers { id, .. } => (id, self.add_subscription(id, None)),
+            ClientFrame::WatchMembers { id, .. } | ClientFrame::WatchBackends { id, .. } => {
+                (id, self.add_subscription(id, None))
+            }
             ClientFrame::Credit { id, credit } => (id, self.add_credit(id, *credit)),
             ClientFrame::Drain { id } => (id, self.credits.get(id).map(drop).ok_or_else(|| unknown(id))),
             ClientFrame::Unsubscribe { id } => (id, self.end(id)),

@@ -8,6 +8,7 @@ use bellwether::work::Job;
 use bellwether::{Delivery, Envelope, NodeId};
 use bellwether_delivery::{Inserted, JobJson, PublishReceipt, Refusal, ResumeToken, Subscribed, notice, write_message};
 use bellwether_message::json::JsonWriter;
+use bellwether_message::views::backends::BackendList;
 use bellwether_message::views::member_list::MemberList;
 use serde::Serialize;
 
@@ -87,6 +88,11 @@ pub(crate) enum ServerFrame<'a> {
         id: &'a str,
         #[serde(flatten)]
         list: &'a MemberList,
+    },
+    Backends {
+        id: &'a str,
+        #[serde(flatten)]
+        list: &'a BackendList,
     },
     Answered {
         #[serde(flatten)]

@@ -6,10 +6,13 @@ use std::task::{Context, Poll};
 use bellwether::work::Job;
 use bellwether_access::Caller;
 use bellwether_delivery::{ClientSubscription, ClientWorker, ReadySet, Refusal, ResumeToken, SubscriptionEvent};
+use bellwether_message::views::backends::BackendList;
 use bellwether_message::views::member_list::MemberList;
 
 use super::message_frame::MessageFrame;
-use crate::operating::member_watch::MemberWatch;
+use crate::operating::backends::BackendSelection;
+use crate::operating::list_watch::ListWatch;
+use crate::operating::views::HostSelection;
 
 /// The sources of one socket, by the ids that its client has given them.
 #[derive(Default)]
@@ -57,11 +60,12 @@ impl Sources {
     }
 }
 
-/// A subscription, a worker of a work group, or a watch of the members. They share the ids that the client has given them.
+/// A subscription, a worker of a work group, or a watch of a list. They share the ids that the client has given them.
 pub(super) enum Source {
     Subscription(ClientSubscription),
     Worker(Box<ClientWorker>),
-    Members(Box<MemberWatch>),
+    Members(Box<ListWatch<HostSelection>>),
+    Backends(Box<ListWatch<BackendSelection>>),
 }
 
 /// An event of a [`Source`] for the client.
@@ -75,6 +79,8 @@ pub(super) enum SourceEvent {
     Job(Result<Job, Refusal>),
     /// A list of members; after an error, there are no more.
     Members(Result<MemberList, Refusal>),
+    /// A list of backends; after an error, there are no more.
+    Backends(Result<BackendList, Refusal>),
 }
 
 impl Source {
@@ -87,6 +93,7 @@ impl Source {
             },
             Self::Worker(worker) => worker.poll_job(context).map(SourceEvent::Job),
             Self::Members(watch) => watch.poll_list(context).map(SourceEvent::Members),
+            Self::Backends(watch) => watch.poll_list(context).map(SourceEvent::Backends),
         }
     }
 
@@ -95,7 +102,7 @@ impl Source {
         match self {
             Self::Subscription(subscription) => Ok(subscription.check_access(caller)?),
             Self::Worker(worker) => worker.check_access(caller),
-            Self::Members(_) => Ok(caller.may_look()?),
+            Self::Members(_) | Self::Backends(_) => Ok(caller.may_look()?),
         }
     }
 
@@ -103,7 +110,7 @@ impl Source {
     pub(super) fn token(&mut self) -> Option<&mut ResumeToken> {
         match self {
             Self::Subscription(subscription) => subscription.token(),
-            Self::Worker(_) | Self::Members(_) => None,
+            Self::Worker(_) | Self::Members(_) | Self::Backends(_) => None,
         }
     }
 
@@ -111,7 +118,7 @@ impl Source {
     pub(super) fn cursor(&mut self) -> Option<String> {
         match self {
             Self::Subscription(subscription) => subscription.cursor(),
-            Self::Worker(_) | Self::Members(_) => None,
+            Self::Worker(_) | Self::Members(_) | Self::Backends(_) => None,
         }
     }
 }

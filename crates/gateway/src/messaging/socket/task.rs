@@ -410,12 +410,14 @@ impl SocketTask {
                 return self.socket.push_with(Message::Text(text), inserted);
             }
             SourceEvent::Members(Ok(list)) => (ServerFrame::Members { id, list: &list }.text(), false),
+            SourceEvent::Backends(Ok(list)) => (ServerFrame::Backends { id, list: &list }.text(), false),
             SourceEvent::Subscription(SubscriptionEvent::Refused(error)) => {
                 let request = &RequestId::subscription(id.as_str());
                 (error_text(request, &error, self.lanes.is_some()), true)
             }
             SourceEvent::Subscription(SubscriptionEvent::Ended(error))
             | SourceEvent::Job(Err(error))
+            | SourceEvent::Backends(Err(error))
             | SourceEvent::Members(Err(error)) => (ServerFrame::Ended { id, error: &error }.text(), true),
         };
         if has_ended {

@@ -19,6 +19,8 @@ pub struct NewSilence {
     pub reason: String,
     /// When it begins, within 30 days. `None`: at once.
     pub starts_at: Option<Timestamp>,
+    /// Whether it also takes the selected backends out of their balancers.
+    pub maintenance: bool,
 }
 
 impl NewSilence {
@@ -29,6 +31,7 @@ impl NewSilence {
             duration,
             reason: reason.into(),
             starts_at: None,
+            maintenance: false,
         }
     }
 
@@ -36,6 +39,13 @@ impl NewSilence {
     #[must_use]
     pub fn starting_at(mut self, time: Timestamp) -> Self {
         self.starts_at = Some(time);
+        self
+    }
+
+    /// Lets it take its hosts, or their selected services, out of their balancers. It must select hosts or tags, and no keys.
+    #[must_use]
+    pub fn for_maintenance(mut self) -> Self {
+        self.maintenance = true;
         self
     }
 }
@@ -77,6 +87,9 @@ pub struct Silence {
     pub ends_at: Timestamp,
     /// The principal that has ended it before its time.
     pub ended_by: Option<String>,
+    /// Whether the selected backends are out of their balancers while it holds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub maintenance: bool,
 }
 
 impl Silence {
@@ -98,6 +111,7 @@ impl Silence {
             starts_at: starts_at.max(now),
             ends_at: starts_at.after(new.duration),
             ended_by: None,
+            maintenance: new.maintenance,
         }
     }
 

@@ -23,9 +23,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::rules::alert_book::{AffectedNode, AlertView};
+use crate::rules::backends::Offers;
 
 /// Maximum length of the names of the services in a profile, in bytes together. Further names are left out.
 const MAX_NAME_BYTES: usize = 4_096;
+/// Maximum number of services with a port in a profile: as many as a node has checks. Further ones are left out.
+const MAX_OFFERS: usize = 256;
 /// Fields of a context that name a service.
 const SERVICE_FIELDS: [&str; 3] = ["service", "service_name", "component"];
 
@@ -40,6 +43,9 @@ pub(crate) struct Profile {
     /// Whether the host has turned `page_when_stopped` off.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_stay_off: bool,
+    /// The services that have a port.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) offers: Offers,
 }
 
 impl Profile {
@@ -54,7 +60,17 @@ impl Profile {
             services,
             has_more: bytes > MAX_NAME_BYTES,
             may_stay_off: false,
+            offers: Offers::new(),
         }
+    }
+
+    /// Adds the offers of the services whose names it has.
+    pub(crate) fn offering(mut self, offers: Offers) -> Self {
+        let named = offers
+            .into_iter()
+            .filter(|(service, _)| self.services.contains(service));
+        self.offers = named.take(MAX_OFFERS).collect();
+        self
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod cards;
 mod deadline;
+mod fitness;
 mod moving;
 mod ownership;
 mod report;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use self::cards::{Card, Cards, RENEW_EVERY, Reported};
+pub use self::fitness::Fitness;
 pub use self::moving::{by_own_clock, names_one_host, supersedes};
 pub use self::report::{Report, Stop};
 pub(crate) use self::report::{has_fields, is_report};
@@ -29,7 +31,7 @@ pub const MAX_ENTRIES: usize = 1_024;
 /// The name of a service, and its host.
 pub type Key = (String, String);
 
-/// What a check has set for its alerts. `None`: as for all services.
+/// What a check has set for its service. `None`: as for all services.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CheckAlert {
     /// Severity of the alert about its failure.
@@ -38,6 +40,8 @@ pub struct CheckAlert {
     pub grace: Option<Duration>,
     /// For a declared job, which reports by itself: the time without a report after which it is silent.
     pub missed_after_ms: Option<u64>,
+    /// The port at which other hosts reach it.
+    pub port: Option<u16>,
 }
 
 /// Why a report is not kept.
@@ -85,6 +89,11 @@ pub struct Entry {
     /// The time that was left until its deadline, at the last tick.
     #[serde(default)]
     left_ms: Option<u64>,
+    /// The port of its check, or the last one that it has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    port: Option<u16>,
+    #[serde(skip)]
+    fitness: Fitness,
     /// When it counts as silent, unless it reports.
     #[serde(skip)]
     deadline: Option<Duration>,
@@ -130,6 +139,8 @@ impl Entry {
             unwell_since: None,
             previous: None,
             left_ms: None,
+            port: None,
+            fitness: Fitness::Unchecked,
             deadline: None,
             heard_at: Duration::ZERO,
             changed_at: Duration::ZERO,
@@ -289,7 +300,13 @@ impl ServiceTable {
             status @ (ServiceStatus::Unhealthy | ServiceStatus::Degraded) => status,
             _ => ServiceStatus::Unknown,
         });
-        let has_changed = entry.set_status(status, at, now);
+        entry.note_fitness(status, is_check);
+        let port = match check {
+            Some(check) => check.port,
+            None => fitness::port_in(&report.details).or(entry.port),
+        };
+        let has_moved = std::mem::replace(&mut entry.port, port) != port;
+        let has_changed = entry.set_status(status, at, now) || has_moved;
         let is_expected_anew = entry.interval_ms.is_some() != report.interval_ms.is_some();
         (entry.topic, entry.interval_ms, entry.details) = (report.topic, report.interval_ms, report.details);
         (entry.is_check, entry.last_report, entry.heard_at) = (is_check, at, now);
@@ -315,6 +332,7 @@ impl ServiceTable {
     pub fn on_tick(&mut self, at: Timestamp, now: Duration) {
         for entry in self.entries.values_mut() {
             if entry.count_down(now) && !entry.awaits_comparison(now) {
+                entry.fitness = Fitness::Unfit;
                 self.version += u64::from(entry.set_status(ServiceStatus::Silent, at, now));
             }
         }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use bellwether_message::Timestamp;
-use bellwether_message::views::{NewSilence, Silence, SilenceState};
+use bellwether_message::views::{NewSilence, Selector, Silence, SilenceState};
 
 /// Maximum number of silences that hold or begin later. A node refuses further silences; each side of a cut counts its own.
 const MAX_SILENCES: usize = 256;
@@ -46,6 +46,9 @@ pub(crate) fn admit(new: &NewSilence, known: &[Silence], now: Timestamp) -> Resu
         )
     } else if let Err(problem) = new.select.check() {
         ("select", problem)
+    } else if new.maintenance && !selects_backends(&new.select) {
+        let problem = "maintenance must select a host or a tag, and no key";
+        ("select", problem.to_owned())
     } else if !(Duration::from_secs(1)..=MAX_DURATION).contains(&new.duration) {
         ("for", "a silence lasts from 1 second to 30 days".to_owned())
     } else if new.reason.trim().is_empty() || new.reason.len() > MAX_REASON_BYTES {
@@ -73,6 +76,11 @@ pub(crate) fn admit(new: &NewSilence, known: &[Silence], now: Timestamp) -> Resu
     Err(SilenceError::Invalid { field, problem })
 }
 
+/// A service alone would be taken out on all its hosts at once, and a key selects alerts, but no backends.
+fn selects_backends(select: &Selector) -> bool {
+    select.keys.is_empty() && !(select.hosts.is_empty() && select.tags.is_empty())
+}
+
 /// The ids of the ended silences that are no longer kept.
 pub(crate) fn outdated(known: &[Silence], now: Timestamp) -> Vec<String> {
     let mut ended = Vec::from_iter(
@@ -91,8 +99,6 @@ pub(crate) fn outdated(known: &[Silence], now: Timestamp) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use bellwether_message::views::Selector;
-
     use super::*;
 
     const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
@@ -115,6 +121,8 @@ mod tests {
             (selecting(all().tag("", "web")), "NAME=VALUE"),
             (selecting(all().key("k".repeat(4_097))), "at most"),
             (selecting(hosts(65)), "at most"),
+            (of_db(HOUR).for_maintenance(), "a host or a tag"),
+            (selecting(hosts(1).key("k")).for_maintenance(), "no key"),
             (of_db(Duration::ZERO), "lasts from"),
             (of_db(MAX_DURATION + HOUR), "lasts from"),
             (NewSilence::new(hosts(1), HOUR, " "), "reason"),

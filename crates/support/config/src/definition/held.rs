@@ -77,7 +77,7 @@ macro_rules! held_as_number {
         }
     )+ };
 }
-held_as_number!(u32, usize);
+held_as_number!(u16, u32, usize);
 
 impl Held for Secret {
     fn value(&self, _: &str) -> Option<Value> {

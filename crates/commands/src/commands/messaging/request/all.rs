@@ -3,6 +3,7 @@
 use bellwether_client::bus::{FAILED_EVENT, RollCall};
 use bellwether_client::{Client, Draft, Message, RequestError};
 use bellwether_message::Hosts;
+use bellwether_message::views::member_list::MemberList;
 use bellwether_message::views::roster::ListedMember;
 use tokio::time::Instant;
 
@@ -16,7 +17,7 @@ const WITHHOLDS_NOTHING: &str = "0.9.";
 impl Request {
     pub(super) async fn ask_all(&self, client: &Client, mut request: Draft) -> Result<(), Failure> {
         let hosts = self.tags.among(&self.hosts);
-        let list = client.watch_members(None, None).await?.next().await;
+        let list = client.watch_list::<MemberList>("/v1/watch/members").await?.next().await;
         let Some(mut call) = RollCall::new(&hosts, &list.map_err(anyhow::Error::new)?) else {
             return Err(Failure::new("no member is selected").hint("`bellwether members` lists them, with their tags."));
         };

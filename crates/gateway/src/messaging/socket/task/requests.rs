@@ -9,7 +9,7 @@ use crate::messaging::message_line::MessageLine;
 use crate::messaging::socket::client_frame::{Answered, ClientFrame, RequestError, RequestId, StartWork, Subscribe};
 use crate::messaging::socket::server_frame::ServerFrame;
 use crate::messaging::socket::sources::Source;
-use crate::operating::member_watch::MemberWatch;
+use crate::operating::list_watch::ListWatch;
 
 impl SocketTask {
     /// Carries out a frame of the client, or answers with its error.
@@ -18,7 +18,8 @@ impl SocketTask {
         if let Ok(
             ClientFrame::Subscribe(Subscribe { id, .. })
             | ClientFrame::Work(StartWork { id, .. })
-            | ClientFrame::WatchMembers { id, .. },
+            | ClientFrame::WatchMembers { id, .. }
+            | ClientFrame::WatchBackends { id, .. },
         ) = &frame
             && let Err(err) = self.admit_as_subscriber()
         {
@@ -42,8 +43,14 @@ impl SocketTask {
             }
             Ok(ClientFrame::Answer(answered)) => self.answer(*answered),
             Ok(ClientFrame::WatchMembers { id, selection }) => {
-                match MemberWatch::open(&self.api, self.watch.session(), selection) {
+                match ListWatch::open(&self.api, self.watch.session(), selection) {
                     Ok(watch) => self.sources.insert(id, Source::Members(Box::new(watch))),
+                    Err(err) => self.refuse(id, &err),
+                }
+            }
+            Ok(ClientFrame::WatchBackends { id, selection }) => {
+                match ListWatch::open(&self.api, self.watch.session(), selection) {
+                    Ok(watch) => self.sources.insert(id, Source::Backends(Box::new(watch))),
                     Err(err) => self.refuse(id, &err),
                 }
             }

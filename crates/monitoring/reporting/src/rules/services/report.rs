@@ -59,6 +59,8 @@ struct Details<'a> {
     store_id: Option<&'a RawValue>,
     #[serde(borrow)]
     interval_ms: Option<&'a RawValue>,
+    #[serde(borrow)]
+    port: Option<&'a RawValue>,
 }
 
 /// A name that is given as a string or a number, and not empty.
@@ -113,6 +115,9 @@ impl Report {
             bytes if bytes > MAX_DETAILS_BYTES => Map::from_iter([("omitted_bytes".to_owned(), bytes.into())]),
             _ => tree::parse(json.as_bytes()).unwrap_or_default(),
         };
+        if json.len() > MAX_DETAILS_BYTES {
+            details.extend(name_in(named.port).map(|port| ("port".to_owned(), port.into())));
+        }
         details.extend(name_in(fields.error).map(|error| ("error".to_owned(), error.into())));
         let component = name_in(Some(fields.component))?;
         let store = name_in(named.store_id);

@@ -1,0 +1,51 @@
+//! Lists the backends for all watchers of a gateway or a bus. It asks no other node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_message::views::backends::{BackendFollower, BackendList};
+use bellwether_message::views::member_list::MemberList;
+use bellwether_reporting::rules::backends::BackendFacts;
+use tokio::sync::watch;
+
+use super::{Newest, interval};
+use crate::node::Node;
+
+/// Interval at which the profiles and silences are looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Time in which the profiles and silences of the other nodes arrive, after the start or a cut.
+const RECORDS_WITHIN: Duration = Duration::from_secs(4);
+
+pub(super) async fn follow(node: Node, mut lists: Newest<MemberList>, sender: watch::Sender<Option<Arc<BackendList>>>) {
+    let mut ticks = interval(&node, LOOK_EVERY);
+    let mut follower = BackendFollower::default();
+    let mut cut_off_at = Duration::ZERO;
+    // What the last list was made from.
+    let mut listed: Option<(Arc<MemberList>, BackendFacts, bool)> = None;
+    while !sender.is_closed() {
+        tokio::select! {
+            biased;
+            has_next = lists.has_next() => if !has_next { return },
+            _ = ticks.tick() => {}
+        }
+        let Some(members) = lists.list() else { continue };
+        if members.cut_off {
+            cut_off_at = node.uptime();
+        }
+        let awaits_records = members.members.len() > 1 && node.uptime() < cut_off_at + RECORDS_WITHIN;
+        let cut_off = members.cut_off || awaits_records;
+        let facts = node.services().backend_facts();
+        let is_listed = listed
+            .as_ref()
+            .is_some_and(|(listed_members, listed_facts, was_cut_off)| {
+                Arc::ptr_eq(listed_members, &members) && facts.are_like(listed_facts) && *was_cut_off == cut_off
+            });
+        if is_listed {
+            continue;
+        }
+        if let Some(list) = follower.on_list(BackendList::new(facts.list(&members.members), cut_off)) {
+            sender.send_replace(Some(Arc::new(list)));
+        }
+        listed = Some((members, facts, cut_off));
+    }
+}
