@@ -13,7 +13,9 @@ use bellwether::{Delivery, Envelope, MessageId, Pattern};
 use bellwether_delivery::{
     Beginning, ClientSubscription, Reason, Refusal, SubscriptionEvent, SubscriptionFilter, may_affect_endpoint,
 };
+use bellwether_message::Place;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::durable::groups::{self, GROUP, GROUP_NAME, parse_name};
@@ -33,9 +35,12 @@ const ID_BYTES: usize = 4096;
 list_routes! {
     /// The dead letters of a work group
     /// ?last 1..1000 - maximum number; default: 100
-    /// 200 Message[] - the last ones that the nodes still have, oldest first; their headers describe them. The header
+    /// 200 DeadLetter[] - the last ones that the nodes still have, oldest first; their headers describe them. The header
     ///   `Bellwether-Incomplete: true` of the response means that some are missing: a node has not answered in time, or
-    ///   there are too many
+    ///   there are too many. `sent_again` is null if the node that has published the letter has not told
+    /// DeadLetter = {sent_again: boolean|null, id: text (events/a/1767225600000/1), instance: Instance, topic event
+    ///   originating_node reporting_node content_type reply_to? payload_base64?: text, correlation_id causation_id: text|null,
+    ///   timestamp: time, schema_version: count, signed: boolean, headers?: Headers, payload?: any}
     GET "/v1/groups/{group}/dead" dead_letters = list, is building(4), with GROUP_NAME,
         errors BadField UnknownGroup LimitExceeded Stopping;
 
@@ -98,9 +103,10 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
         false
     };
     // After a timeout, those that were received are returned.
-    let (read, (kept, has_all_kept)) = tokio::join!(
+    let (read, (kept, has_all_kept), sent_again) = tokio::join!(
         timeout(WITHIN, reading),
-        api.node.kept_dead_letters(&name, last as usize)
+        api.node.kept_dead_letters(&name, last as usize),
+        api.node.internals().dead_letters_sent_again(&name)
     );
     let mut is_complete = read.unwrap_or(false) && has_all_kept;
     let known: BTreeSet<MessageId> = letters.iter().map(Envelope::id).collect();
@@ -116,8 +122,20 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
         letters.sort_by_key(|letter| (letter.timestamp(), letter.id()));
         letters.drain(..letters.len().saturating_sub(last as usize));
     }
-    let response = json_list(&letters, |letter, out| MessageJson::new(letter).write(out));
+    let response = json_list(&letters, |letter, out| {
+        let of_origin = sent_again.get(&letter.source().node);
+        write_letter(letter, of_origin.map(|places| places.contains(&Place::of(letter))), out);
+    });
     Ok(incomplete_if(!is_complete, response))
+}
+
+/// Appends the JSON of a message, with the further field `sent_again`.
+fn write_letter(letter: &Envelope, is_sent_again: Option<bool>, out: &mut Vec<u8>) {
+    let message = MessageJson::new(letter);
+    let content_type = message.write_before_payload(out);
+    out.extend_from_slice(format!(r#","sent_again":{}"#, Value::from(is_sent_again)).as_bytes());
+    message.write_payload(&content_type, out);
+    out.push(b'}');
 }
 
 /// Hands a dead letter out again, to the workers of its group.

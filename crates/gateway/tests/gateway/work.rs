@@ -141,13 +141,20 @@ async fn groups_are_resources_and_their_dead_letters_can_be_sent_again() {
     let headers = &letters[0]["headers"];
     assert_eq!(headers["dead-letter-id"], id, "{letters}");
     headers.assert_has(json!({"dead-letter-topic": "orders:1", "dead-letter-reason": "no such customer"}));
+    assert_eq!(letters[0]["sent_again"], false);
 
     let again = format!(r#"POST /v1/groups/mail/again {{"id":{}}}"#, letters[0]["id"]);
     assert_eq!(client.call(&again).await.status, 200);
     let job = &take(&mut client, "wait=5").await[0];
     // Programs that look at the topic need not know that it was a dead letter.
     job["message"].assert_has(json!({"topic": "orders:1", "payload": "one"}));
+    let is_marked = async |client: &mut Client| {
+        let listed = client.get("/v1/groups/mail/dead").await.json();
+        listed[0]["sent_again"] == true
+    };
+    assert!(is_marked(&mut client).await, "while it is a job");
     done(&mut client, job).await;
+    assert!(is_marked(&mut client).await, "once it is done");
     let unknown = format!(r#"POST /v1/groups/mail/again {{"id":"{id}"}}"#);
     let none = client.call(&unknown).await;
     none.expect_error("404 unknown_dead_letter", "no such dead letter");
@@ -155,6 +162,7 @@ async fn groups_are_resources_and_their_dead_letters_can_be_sent_again() {
     let rewound = client.call(r#"POST /v1/groups/mail/rewind {"begin":"earliest"}"#).await;
     assert_eq!(rewound.status, 200, "{rewound:?}");
     assert_eq!(take(&mut client, "wait=5").await[0]["message"]["id"], id);
+    assert!(is_marked(&mut client).await, "after a rewind");
 
     let metrics = client.get("/metrics").await.body;
     let sample = "bellwether_group_dead_letters_total{group=\"mail\"} 1\n";

@@ -23,12 +23,12 @@ mod absence;
 mod losses;
 mod metrics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
-use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
+use bellwether_message::{Envelope, MessageId, NodeId, Place, Timestamp};
 use bellwether_processes::Inboxes;
 use bellwether_streams::{NodeStreams, StreamName};
 use bellwether_work::Messages;
@@ -164,6 +164,12 @@ impl Node {
 }
 
 impl Internals<'_> {
+    /// The places of the newest dead letters of a group that were sent again, by the node that has published them. A node
+    /// that has not answered is missing.
+    pub async fn dead_letters_sent_again(self, group: &GroupName) -> BTreeMap<NodeId, BTreeSet<Place>> {
+        self.node.groups_state().dead_letters_sent_again(group).await
+    }
+
     /// Like [`set_group`](Node::set_group), for a group that the configurations of several nodes define. `changed_at`
     /// is when this node's was last changed: of all, the newest counts, in whatever order the nodes start.
     ///

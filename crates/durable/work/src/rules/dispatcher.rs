@@ -84,6 +84,8 @@ pub struct Dispatcher {
     buried: BTreeSet<u64>,
     /// Without a stream: the newest dead letters in an instance on disk, until they were sent again and have ended.
     letters: BTreeSet<Place>,
+    /// The newest dead letters that were sent again, whether or not their jobs have ended.
+    sent_again: BTreeSet<Place>,
     /// Dead letters that were sent again, and have ended since the last call.
     resolved: Vec<Place>,
     /// How jobs of a step have ended since the last call, by their numbers.
@@ -213,6 +215,7 @@ impl Dispatcher {
             dead: VecDeque::new(),
             buried: BTreeSet::new(),
             letters: BTreeSet::new(),
+            sent_again: BTreeSet::new(),
             resolved: Vec::new(),
             ends: Vec::new(),
             kept_ends: BTreeMap::new(),

@@ -55,6 +55,8 @@ pub enum Record {
     Letter(Place, bool),
     /// Up to this number of a stream, `Done` may include messages on the group's topics that no worker has had.
     LeftOutLast(u64),
+    /// The dead letter at this place was sent again. Unlike `Again`, this stays true after its job has ended.
+    SentAgain(Place),
 }
 
 impl Record {
@@ -76,6 +78,7 @@ impl Record {
             | Self::Due(epoch, ..)
             | Self::EarlierPatterns(Place { epoch, .. }, _)
             | Self::Letter(Place { epoch, .. }, _)
+            | Self::SentAgain(Place { epoch, .. })
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
             Self::AwaitsEarlier
             | Self::Dead(..)
@@ -193,9 +196,11 @@ impl Changes {
         let ends = changes.ends.into_iter().map(|(number, end)| Record::Ended(number, end));
         let first = dead
             .chain(letters)
+            .chain(changes.again.iter().copied().map(Record::SentAgain))
             .chain(ends)
             .chain(changes.finished_last.map(Record::FinishedLast));
-        (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, changes.again)).collect())
+        let again = changes.again.iter().copied();
+        (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, again)).collect())
     }
 }
 
@@ -241,6 +246,7 @@ pub struct Restored {
     pub(crate) awaits_earlier: bool,
     pub(crate) dead: BTreeSet<u64>,
     pub(crate) letters: BTreeSet<Place>,
+    pub(crate) sent_again: BTreeSet<Place>,
     pub(crate) ends: BTreeMap<u64, JobEnd>,
     pub(crate) selection: Option<u64>,
     pub(crate) finished_last: u64,
@@ -293,6 +299,7 @@ impl Restored {
                     }
                 }
                 Record::Again(place) => this.again.push(place),
+                Record::SentAgain(letter) => drop(this.sent_again.insert(letter)),
                 Record::AwaitsEarlier => this.awaits_earlier = true,
                 Record::Dead(number, true) => drop(this.dead.insert(number)),
                 Record::Dead(number, false) => drop(this.dead.remove(&number)),
@@ -345,7 +352,7 @@ mod tests {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 15] = [
+        let records: [(Record, &[u8]); 16] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
@@ -364,6 +371,7 @@ mod tests {
             (Record::Ended(2, JobEnd::Failed("r".into())), b"\x0a\x02\x02\x01r"),
             (Record::Ended(2, JobEnd::Unanswered("r".into())), b"\x0a\x02\x03\x01r"),
             (Record::LeftOutLast(9), b"\x0c\x09"),
+            (Record::SentAgain(place), b"\x0d\x01\x02"),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);

@@ -1,12 +1,13 @@
-//! The [dead letters](Letters) of instances in memory: their journal, and the questions of other nodes for them.
+//! The [dead letters](Letters) of instances in memory with their journal, and the questions of other nodes about dead letters.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Mesh, Raw, Subject};
-use bellwether_message::Envelope;
+use bellwether_message::{Envelope, Epoch, NodeId, Place};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, Journal};
 
@@ -21,6 +22,9 @@ const NAME: &str = "dead";
 /// Asks for up to a number of the newest letters of a work group. They are answered [packed](pack).
 const LETTERS: Subject<(GroupName, usize), Raw> =
     Subject::new("dead_letters", Lane::Bulk).within(Duration::from_secs(5));
+/// Asks which of a node's dead letters of a work group were sent again. The answer has the epoch and the seq of each.
+const SENT_AGAIN: Subject<GroupName, Vec<(Epoch, u64)>> =
+    Subject::new("dead_letters_sent_again", Lane::Bulk).within(Duration::from_secs(5));
 
 /// The dead letters of a node, with their journal.
 #[derive(Debug)]
@@ -105,6 +109,10 @@ impl Groups {
             pack(&this.own_letters(&name, last), &mut answer);
             Some(Raw(answer))
         });
+        self.answer_with(mesh, &SENT_AGAIN, |this, name| async move {
+            let places = this.own_sent_again(&name)?.into_iter();
+            Some(places.map(|place| (place.epoch, place.seq)).collect())
+        });
     }
 
     /// The newest letters of this node, the oldest first.
@@ -132,5 +140,35 @@ impl Groups {
             letters.extend(theirs.into_iter().flatten());
         }
         (letters, is_complete)
+    }
+
+    /// The places of the newest dead letters of a group that were sent again, by the node that has published them. A node
+    /// that has not answered is missing.
+    pub async fn dead_letters_sent_again(&self, name: &GroupName) -> BTreeMap<NodeId, BTreeSet<Place>> {
+        let mut by_node = BTreeMap::new();
+        if let Some(origins) = self.origins() {
+            let (answers, _) = origins
+                .mesh
+                .ask_all(&SENT_AGAIN, origins.mesh.others(), name)
+                .all()
+                .await;
+            for (node, places) in answers {
+                by_node.insert(
+                    node,
+                    places.into_iter().map(|(epoch, seq)| Place { epoch, seq }).collect(),
+                );
+            }
+        }
+        if let Some(own) = self.own_sent_again(name) {
+            by_node.insert(self.broker().source().node.clone(), own);
+        }
+        by_node
+    }
+
+    /// The places of this node's newest dead letters that were sent again. `None` if it does not know the group.
+    fn own_sent_again(&self, name: &GroupName) -> Option<BTreeSet<Place>> {
+        let group = self.get(name).ok()?;
+        let places = group.lock().dispatcher.sent_again().collect();
+        Some(places)
     }
 }

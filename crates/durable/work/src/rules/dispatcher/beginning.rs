@@ -57,6 +57,8 @@ impl Dispatcher {
             candidates: self.candidates.take(),
             lacks_majority: self.lacks_majority,
             ends: std::mem::take(&mut self.ends),
+            // The letters stay listed after a rewind.
+            sent_again: std::mem::take(&mut self.sent_again),
             changes: self.changes.as_ref().map(|_| Changes::all()),
             progress: Progress::new(start.place),
             earlier: std::mem::take(&mut self.earlier),

@@ -11,6 +11,9 @@ use crate::rules::now::Now;
 
 /// Pause before a dead letter is published again that was refused.
 const BURY_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Number of the dead letters that were sent again which a group remembers; the oldest letter is forgotten first. No list of
+/// dead letters is longer.
+const MAX_SENT_AGAIN: usize = 1_000;
 
 /// A message that has to be published as a dead letter.
 #[derive(Debug, Clone)]
@@ -85,6 +88,18 @@ impl Dispatcher {
     /// the letters before `oldest`.
     pub fn open_letters(&self, oldest: Place) -> u64 {
         (self.buried.len() + self.letters.range(oldest..).count()) as u64
+    }
+
+    /// The places of the newest dead letters that were sent again.
+    pub fn sent_again(&self) -> impl Iterator<Item = Place> {
+        self.sent_again.iter().copied()
+    }
+
+    pub(super) fn note_sent_again(&mut self, letter: Place) {
+        self.sent_again.insert(letter);
+        if self.sent_again.len() > MAX_SENT_AGAIN {
+            self.sent_again.pop_first();
+        }
     }
 
     pub(super) fn close_letter(&mut self, letter: Place) {

@@ -239,6 +239,7 @@ impl Dispatcher {
         if !self.jobs.contains_key(&place) {
             self.is_beginning = false;
             self.progress.add_again(place);
+            self.note_sent_again(place);
             if let Some(changes) = &mut self.changes {
                 changes.on_again(place);
             }

@@ -33,6 +33,9 @@ impl Dispatcher {
             self.progress.settle(epoch, first, last);
         }
         restored.again.iter().for_each(|place| self.progress.add_again(*place));
+        for letter in restored.sent_again {
+            self.note_sent_again(letter);
+        }
         self.restored = restored.delivered;
         self.restored.retain(|place, _| !self.progress.is_settled(*place));
         self.has_begun = true;
@@ -74,6 +77,7 @@ impl Dispatcher {
         }));
         all.extend(self.buried.iter().map(|number| Record::Dead(*number, true)));
         all.extend(self.letters.iter().map(|letter| Record::Letter(*letter, true)));
+        all.extend(self.sent_again().map(Record::SentAgain));
         all.extend(
             self.kept_ends
                 .iter()

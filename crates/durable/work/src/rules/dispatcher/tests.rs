@@ -277,6 +277,34 @@ fn a_dead_letter_that_is_worked_on_again_is_not_passed() {
     assert_eq!(after.unread_dead_letters(), [places[1]]);
 }
 
+#[test]
+fn the_newest_dead_letters_that_were_sent_again_are_known_after_a_restart() {
+    let mut feed = Feed::new();
+    let mut before = dispatcher(None);
+    before.record_changes();
+    before.take_changes();
+    let mut journal = before.all_records(1);
+    let draft = dead_letter(
+        &GroupName::new("g").unwrap(),
+        &feed.message("jobs:1"),
+        "it has failed",
+        5,
+    );
+    let letters = Vec::from_iter((0..1_001).map(|_| feed.seal(&draft)));
+    for letter in &letters {
+        before.send_again(letter.clone(), NOW);
+        before.finish(Place::of(letter));
+        journal.extend(before.take_changes().unwrap());
+    }
+    let newest = Vec::from_iter(letters[1..].iter().map(Place::of));
+    for records in [journal, before.all_records(1)] {
+        let mut after = dispatcher(None);
+        after.restore(Restored::read(records, 1).unwrap());
+        assert_eq!(Vec::from_iter(after.sent_again()), newest);
+        assert_eq!(after.unread_dead_letters(), []);
+    }
+}
+
 /// The clock of the node that has created the group may be ahead.
 #[test]
 fn a_group_that_begins_earlier_leaves_out_nothing_that_it_had() {
