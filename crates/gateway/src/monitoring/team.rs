@@ -15,7 +15,8 @@ use crate::routes::list_routes;
 list_routes! {
     /// Who the client is, and what it may do
     /// ?program boolean - no person reads the answer, so the token still raises an alert before it expires
-    /// 200 {name: text|null, may_acknowledge may_silence: boolean, expires_at: time|null, team_urls: text[],
+    /// 200 {name: text|null, may_acknowledge may_silence may_administer may_administer_endpoints: boolean,
+    ///   expires_at: time|null, team_urls: text[],
     ///   closed_instances: {instance: Instance, reason: text}[], accounts_unknown: boolean} - `name` and `expires_at` are null without a verified token. A token that has asked raises no alert before it expires. `team_urls` are those of the running nodes, to which pages link; the list is empty without the right `look`.
     ///   The client may receive nothing in `closed_instances`. With `accounts_unknown`, the system does not tell the node who
     ///   connects, so every account of its host may do everything
@@ -58,6 +59,8 @@ async fn me(Call { api, client, query }: Call<MeQuery>) -> Result<Response, Refu
         "expires_at": client.expires_in(now).map(|left| now.after(left)),
         "may_acknowledge": client.has_topic_permission(Instance::Alerts, ACKNOWLEDGEMENTS),
         "may_silence": client.has_silence_permission(),
+        "may_administer": client.has_administer_permission(),
+        "may_administer_endpoints": client.has_endpoints_permission(),
         "team_urls": Vec::from_iter(team_urls.into_iter().flatten().map(|(_, url)| url)),
         "closed_instances": Vec::from_iter(closed),
         "accounts_unknown": client.has_look_permission() && api.access.is_blind_to_accounts(),

@@ -141,7 +141,10 @@ async fn each_role_may_do_its_work_and_no_more() {
         );
         assert_eq!(
             me,
-            json!({"name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0, "team_urls": [], "accounts_unknown": false})
+            json!({
+                "name": "web", "may_acknowledge": rank > 0, "may_silence": rank > 0, "may_administer": role == Role::Admin,
+                "may_administer_endpoints": role == Role::Admin, "team_urls": [], "accounts_unknown": false,
+            })
         );
     }
     let mut operator = server.client_with(&Role::Operator.grant()).await;
