@@ -25,6 +25,10 @@ try {
   assert.equal(await events.count(), 0);
   await publish(a, 'events', 'phones:one', {});
   await until('an instance with messages is listed', async () => (await events.count()) === 1);
+  await expectText(page, '#tail-rows', /phones:one/);
+  const topOf = async (id) => (await page.locator(`#${id}`).boundingBox()).y;
+  assert.ok((await topOf('tail')) < (await topOf('instances')), 'the tail comes first');
+  await screenshot(page, 'phone-tail-360-light');
   await page.locator('#instances-idle').press('Enter');
   await until('all are listed on demand', async () => (await page.locator('#instances-table tbody tr').count()) === 10);
 

@@ -12,7 +12,7 @@ try {
   const row = page.locator('#streams-table tr[data-stream=orders]');
   /** @type {(what: string, words: RegExp) => Promise<void>} */
   const shows = (what, words) => until(what, async () => words.test(await row.innerText()));
-  await shows('the stream is listed', /events: orders:\* and <b>\s+a\s+on b; no failover\s+1\s/);
+  await shows('the stream is listed', /events: orders:\* and <b>\s+a\s+On b\. No copy takes over by itself if a fails\.\s+1\s/);
   const bucket = page.locator('#streams-table tr[data-stream=KV_flags]');
   await until('the bucket is listed', async () => /^flags\s+key-value bucket\s+b\s/.test(await bucket.innerText()));
   await order('kill b');

@@ -1,7 +1,7 @@
 // The live tail: filters, pause, details of a message and related messages, and contents that look like HTML:
 // dashboard_tail.mjs A B
 import assert from 'node:assert/strict';
-import { goTo, open, publish, screenshot, text, until } from './dashboard_page.mjs';
+import { expectText, goTo, open, publish, screenshot, text, until } from './dashboard_page.mjs';
 
 const [a, b] = process.argv.slice(2);
 const HARM = '<img src=x onerror=alert(1)><script>alert(2)</script>"\'><svg onload=alert(3)>';
@@ -40,6 +40,32 @@ try {
   await until('only messages of b are shown', async () => (await rows()).join() === 'orders:from_b');
   await page.selectOption('#tail-origin', '');
   await until('all are shown again', async () => (await rows()).length === 3);
+
+  // The address has the selection, and a row has both nodes of its message, below headings.
+  assert.ok(page.url().endsWith('#messages?instance=events&pattern=orders:*'), page.url());
+  await page.reload();
+  await untilSubscribed();
+  await until('the same messages are shown', async () => (await rows()).sort().join() === 'orders:early,orders:from_a,orders:from_b');
+  await publish(b, 'events', 'orders:relayed', {}, { query: '?originating_node=till-7' });
+  await expectText(page, '#tail-rows .row:has-text("orders:relayed") .origin', /^till-7→b$/);
+  assert.deepEqual(await page.locator('#tail-headings span').allInnerTexts(), ['Time', 'Instance', 'Topic', 'Event', 'Origin→reporter', 'Payload']);
+
+  // A double click publishes once, also if the node answers between the clicks. The node's warning is shown.
+  await page.locator('#publish summary').click();
+  await page.selectOption('#publish-instance', 'events');
+  await page.fill('#publish-topic', 'orders:once');
+  await page.locator('#publish-form button').click();
+  await expectText(page, '#publish-answer', /^Published as/);
+  await page.locator('#publish-form button').hover();
+  await page.mouse.down({ clickCount: 2 });
+  await page.mouse.up({ clickCount: 2 });
+  await page.selectOption('#publish-instance', 'metrics');
+  await page.fill('#publish-payload', '{"metric_name":"depth","value":4}');
+  await page.locator('#publish-topic').press('Enter');
+  await expectText(page, '#publish-answer', /^Published as application\/json: metrics.*Warning: .*performance_metric/);
+  await publish(a, 'events', 'orders:after', {});
+  await untilShown('orders:after');
+  assert.equal((await rows()).filter((topic) => topic === 'orders:once').length, 1);
 
   // Space pauses the rows, but not the subscription.
   await page.locator('#tail-title').click();

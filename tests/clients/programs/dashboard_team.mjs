@@ -1,12 +1,20 @@
 // An operator and a viewer sign in by their links at the team listener: dashboard_team.mjs A LINK_OF_ANN LINK_OF_BOB
 import assert from 'node:assert/strict';
-import { Watch, expectText, goTo, screenshot, send, until } from './dashboard_page.mjs';
+import { Watch, expectText, goTo, publish, screenshot, send, until } from './dashboard_page.mjs';
 import { startBrowser } from './shared.cjs';
 
 const [a, operator, viewer] = process.argv.slice(2);
 await send('POST', `${a}/v1/broadcast/alert`, { alert_type: 'backup_failure', severity: 'error', message: 'The backup has failed' });
 const alert = await until('there is an alert', async () => (await (await fetch(`${a}/v1/alerts`)).json()).find(({ key }) => key.startsWith('backup')));
 const story = new URL(`#story?host=a&alert=${encodeURIComponent(alert.alert_id)}`, operator).href;
+
+await send('PUT', `${a}/v1/streams/orders`, { instance: 'events', patterns: ['orders:*'] });
+await send('PUT', `${a}/v1/processes/checkout`, { stream: 'orders', start: 'order_placed', steps: [{ name: 'ship' }] });
+// A viewer may read the dead letters of this group, but none on `events`.
+await send('PUT', `${a}/v1/groups/probes`, { instance: 'health', patterns: ['probes:*'] });
+await publish(a, 'health', 'probes:one', {});
+const [{ job }] = await (await fetch(`${a}/v1/work/probes/take?wait=30`, { method: 'POST' })).json();
+await send('POST', `${a}/v1/work/probes/answer`, { op: 'give_up', job, reason: 'no probe' });
 
 const browser = await startBrowser();
 try {
@@ -36,6 +44,13 @@ try {
   await expectText(second, '#story-alerts', /not acknowledged/);
   assert.equal(await second.getByRole('button', { name: /Acknowledge|Silence/ }).count(), 0, 'a viewer has no buttons');
   await Promise.all([goTo(first, 'mesh'), ...['streams', 'processes', 'endpoints'].map((path) => first.waitForResponse(`**/v1/${path}`))]);
+  for (const id of ['groups', 'processes', 'endpoints']) await goTo(first, id);
+  await first.locator('[data-group=probes]').getByTitle('List the dead letters').click();
+  await expectText(first, '#letters-list', /no probe/);
+  for (const row of ['[data-endpoint=shop]', '[data-process=checkout]', '[data-group=checkout-ship]']) await first.locator(row).waitFor();
+  const offered = await first.locator('#mesh button:visible:not(.fold)').allInnerTexts();
+  assert.deepEqual(offered.map((words) => words.replace(/^\d+$/, 'list')), ['list', 'Dismiss all', 'Close']);
+  await screenshot(first, 'team-viewer-mesh');
   for (const watch of watches) watch.expectClean();
   await goTo(first, 'messages');
   await expectText(first, '#tail-rows', /The backup has failed/);

@@ -39,7 +39,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 58] = files![
+const FILES: [File; 64] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -49,7 +49,9 @@ const FILES: [File; 58] = files![
     "alerts.js": SCRIPT,
     "badge.js": SCRIPT,
     "chain.js": SCRIPT,
+    "connection.js": SCRIPT,
     "dead_letters.js": SCRIPT,
+    "dismissals.js": SCRIPT,
     "dom.js": SCRIPT,
     "endpoints.js": SCRIPT,
     "event_stream.js": SCRIPT,
@@ -68,6 +70,7 @@ const FILES: [File; 58] = files![
     "links.js": SCRIPT,
     "lives.js": SCRIPT,
     "load_plot.js": SCRIPT,
+    "loader.js": SCRIPT,
     "logs.js": SCRIPT,
     "main.js": SCRIPT,
     "members.js": SCRIPT,
@@ -76,13 +79,16 @@ const FILES: [File; 58] = files![
     "metrics.js": SCRIPT,
     "moment.js": SCRIPT,
     "node.js": SCRIPT,
+    "notices.js": SCRIPT,
     "pages.js": SCRIPT,
     "past.js": SCRIPT,
     "plot.js": SCRIPT,
     "processes.js": SCRIPT,
     "publish_form.js": SCRIPT,
     "recall.js": SCRIPT,
+    "retry.js": SCRIPT,
     "selection_form.js": SCRIPT,
+    "sending.js": SCRIPT,
     "series.js": SCRIPT,
     "services.js": SCRIPT,
     "silences.js": SCRIPT,

@@ -2,6 +2,7 @@
 //! `target/screenshots`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use bellwether_tests::deadline::eventually;
 use bellwether_tests::program::{Finished, bellwether};
@@ -12,7 +13,7 @@ use crate::program::node_js_with_orders;
 /// The configuration with which the order `restart` starts a node.
 const CONFIG: &str = "bellwether.toml";
 
-/// The nodes of a test. The browser program can order them to be killed and restarted.
+/// The nodes of a test. The browser program can order them to be suspended, killed and restarted.
 struct NodeController {
     lab: Lab,
     running: BTreeMap<String, Process>,
@@ -46,6 +47,8 @@ impl NodeController {
                 let node = self.lab.restart(&killed, seed).await;
                 self.running.insert(name.to_owned(), node);
             }
+            "suspend" => self.running[name].pause(),
+            "resume" => self.running[name].resume(),
             "copied" => {
                 // The last messages of the story are its alert, a log line, and a report of health.
                 for (instance, text, times) in [
@@ -97,6 +100,15 @@ async fn start_a_and_b() -> NodeController {
     NodeController::new(lab, nodes)
 }
 
+/// The table of a webhook in a configuration file.
+fn webhook(name: &str, receiver: &WebhookReceiver, secrets: &Path) -> String {
+    format!(
+        "[[endpoints]]\nname = '{name}'\nkind = 'webhook'\nurl = '{}'\nsecret_file = '{}'\npatterns = ['events/*']\n",
+        receiver.url("/in"),
+        secrets.display()
+    )
+}
+
 #[tokio::test]
 async fn the_dashboard_shows_the_numbers_of_the_metrics() {
     start_three().await.run_program("dashboard_metrics.mjs", &[]).await;
@@ -105,6 +117,21 @@ async fn the_dashboard_shows_the_numbers_of_the_metrics() {
 #[tokio::test]
 async fn the_dashboard_shows_restarts_and_reconnects_to_its_node() {
     start_three().await.run_program("dashboard_restarts.mjs", &[]).await;
+}
+
+#[tokio::test]
+async fn the_dashboard_acts_on_the_chosen_host_and_tells_the_truth_while_nodes_fail() {
+    let lab = Lab::default();
+    let failing = "[checks.shop]\ncommand = ['sh', '-c', 'exit 2']\ngrace_ms = 100\ninterval_ms = 300";
+    let failing = lab.write("failing.toml", failing);
+    let mut nodes = vec![lab.node("a").with_integration().start().await];
+    for name in ["b", "c"] {
+        let node = lab.node(name).config(&failing).with_integration();
+        nodes.push(node.seed(nodes[0].mesh()).start().await);
+    }
+    NodeController::new(lab, nodes)
+        .run_program("dashboard_outages.mjs", &[])
+        .await;
 }
 
 #[tokio::test]
@@ -219,13 +246,10 @@ async fn dead_letters_can_be_sent_again_and_dismissed_in_the_dashboard() {
 #[tokio::test]
 async fn a_webhook_can_be_tested_and_paused_in_the_dashboard() {
     let (lab, receiver) = (Lab::default(), WebhookReceiver::start().await);
+    let failing = WebhookReceiver::answering(503.try_into().expect("it is a status")).await;
     let made = Finished::of(bellwether().args(["endpoints", "secret"])).await;
     let secrets = lab.write("secrets", &made.stdout);
-    let config = format!(
-        "[[endpoints]]\nname = \"shop\"\nkind = \"webhook\"\nurl = \"{}\"\nsecret_file = \"{}\"\npatterns = [\"events/*\"]\n",
-        receiver.url("/in"),
-        secrets.display()
-    );
+    let config = webhook("shop", &receiver, &secrets) + &webhook("broken", &failing, &secrets);
     let config = lab.write("bellwether.toml", &config);
     let node = lab.node("a").config(&config).start().await;
     NodeController::new(lab, [node])
@@ -282,8 +306,12 @@ async fn the_dashboard_plots_series_with_their_thresholds() {
 async fn colleagues_sign_in_by_a_link_and_act_as_their_roles_allow() {
     let lab = Lab::default();
     let url = format!("https://{}", lab.free_address());
+    let receiver = WebhookReceiver::start().await;
+    let made = Finished::of(bellwether().args(["endpoints", "secret"])).await;
+    let config = lab.write(CONFIG, &webhook("shop", &receiver, &lab.write("secrets", &made.stdout)));
     let node = lab
         .node("a")
+        .config(&config)
         .option("--team-url", &url)
         .with_integration()
         .start()

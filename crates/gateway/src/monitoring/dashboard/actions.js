@@ -29,7 +29,7 @@ export class Actions {
     this.#account = account;
     this.#silences = silences;
     this.#onChange = onChange;
-    onSubmit('acknowledge', 'Not acknowledged', () => this.#acknowledge());
+    onSubmit('acknowledge', 'acknowledged', () => this.#readForm());
   }
 
   /** Buttons for one alert, or for several that share a line. Each is hidden while it would change nothing. */
@@ -40,15 +40,14 @@ export class Actions {
       element: make('span', { class: 'buttons' }, acknowledge, silence),
       /**
        * @param {Alert[]} alerts
-       * @param {boolean} isOnlyOnTheirHosts whether a silence must leave out hosts that get one of these alerts later
+       * @param {string[]} hosts the only hosts on which a silence applies; empty for all, also those that get an alert later
        */
-      update: (alerts, isOnlyOnTheirHosts = false) => {
+      update: (alerts, hosts = []) => {
         const open = alerts.filter(({ state }) => state === 'open');
-        const loud = alerts.filter((alert) => alert.state !== 'cleared' && !isSilenced(alert));
+        const loud = alerts.filter((alert) => isLoud(alert, hosts));
         setHidden(acknowledge, open.length === 0);
         setHidden(silence, loud.length === 0);
         acknowledge.onclick = () => this.#ask(open);
-        const hosts = isOnlyOnTheirHosts ? [...new Set(loud.flatMap(({ nodes }) => nodes.filter(({ recovered }) => !recovered).map(({ node }) => node)))] : [];
         silence.onclick = () => this.#silences.ask({ hosts, keys: loud.map(({ key }) => key) });
       },
     };
@@ -64,17 +63,36 @@ export class Actions {
     inputById('acknowledge-by').value = this.#account.name ?? readStorage('localStorage', BY) ?? '';
   }
 
-  async #acknowledge() {
+  /** @returns {import('./form_dialog.js').Submission} */
+  #readForm() {
+    const alerts = this.#chosen;
+    const titles = list(alerts.map(({ title }) => title));
     const by = this.#account.name === null ? inputById('acknowledge-by').value.trim() : undefined;
     const note = inputById('acknowledge-note').value.trim() || null;
-    for (const { alert_id: id } of this.#chosen) await postJson(`v1/alerts/${encodeURIComponent(id)}/acknowledge`, { by, note });
-    if (by !== undefined) writeStorage('localStorage', BY, by);
-    this.#onChange();
+    const send = async () => {
+      for (const { alert_id: id } of alerts) await postJson(`v1/alerts/${encodeURIComponent(id)}/acknowledge`, { by, note });
+      if (by !== undefined) writeStorage('localStorage', BY, by);
+      this.#onChange();
+      return { words: `Acknowledged: ${titles}`, isProblem: false };
+    };
+    return { what: `acknowledge “${titles}”`, send };
   }
 }
 
 /**
- * Whether an alert is silenced on all hosts that have it.
+ * The hosts that have an alert now.
  * @param {Alert} alert
  */
-const isSilenced = ({ silenced, nodes }) => silenced !== undefined && nodes.every(({ node, recovered }) => recovered || Object.hasOwn(silenced, node));
+export const hostsOf = ({ state, nodes }) => (state === 'cleared' ? [] : nodes.filter(({ recovered }) => !recovered).map(({ node }) => node));
+
+/**
+ * Whether a silence for some hosts, or without hosts for all, would change anything about an alert.
+ * @param {Alert} alert
+ * @param {string[]} hosts
+ */
+function isLoud(alert, hosts) {
+  if (alert.state === 'cleared') return false;
+  if (hosts.length === 0 && alert.silenced === undefined) return true;
+  const selected = hostsOf(alert).filter((host) => hosts.length === 0 || hosts.includes(host));
+  return selected.some((host) => !Object.hasOwn(alert.silenced ?? {}, host));
+}

@@ -3,9 +3,10 @@
 
 import { linkTo } from './address.js';
 import { alertLook, createBadge } from './badge.js';
+import { isConnected } from './connection.js';
 import { Children, byId, inputById, make, setAttribute, setHidden, setText, setWords } from './dom.js';
 import { clock, count, duration, list, plural } from './format.js';
-import { getJson, messageOf } from './node.js';
+import { Loader } from './loader.js';
 
 /**
  * @import {Actions} from './actions.js'
@@ -23,16 +24,9 @@ import { getJson, messageOf } from './node.js';
 const MAX_LISTED = 100;
 
 export class Alerts {
-  /**
-   * All alerts that the node remembers, open ones first.
-   * @type {Alert[]}
-   */
-  known = [];
-  /** @type {string | null} */
-  #error = null;
-  #hasAsked = false;
+  /** @type {Loader<Alert[]>} */
+  #alerts;
   #rows;
-  #invalidate;
 
   /**
    * @param {Actions} actions
@@ -40,31 +34,29 @@ export class Alerts {
    */
   constructor(actions, invalidate) {
     this.#rows = new Children(byId('alerts-list'), () => createAlert(actions));
-    this.#invalidate = invalidate;
+    this.#alerts = new Loader('alerts', 'v1/alerts?state=all', invalidate);
     inputById('alerts-all').addEventListener('change', invalidate);
   }
 
-  async load() {
-    try {
-      this.known = await getJson('v1/alerts?state=all');
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    this.#hasAsked = true;
-    this.#invalidate();
+  /** All alerts that the node remembers, open ones first. */
+  get known() {
+    return this.#alerts.data ?? [];
+  }
+
+  load() {
+    return this.#alerts.load();
   }
 
   show() {
-    if (!this.#hasAsked) return;
     const all = inputById('alerts-all').checked;
     const wanted = this.known.filter((alert) => all || alert.state !== 'cleared');
     this.#rows.show(wanted.slice(0, MAX_LISTED), (alert) => alert.alert_id);
     const open = this.known.filter((alert) => alert.state === 'open').length;
-    setText(byId('alerts-open'), this.#error === null ? count(open) : '–');
+    const isKnown = isConnected() && this.#alerts.data !== null && this.#alerts.error === null;
+    setText(byId('alerts-open'), isKnown ? count(open) : '–');
     const unlisted = wanted.length > MAX_LISTED ? ` ${count(wanted.length - MAX_LISTED)} more are not listed.` : '';
     const words = wanted.length === 0 ? 'No alerts.' : `${plural(open, 'alert is', 'alerts are')} open.${unlisted}`;
-    setText(byId('alerts-note'), this.#error === null ? words : `Cannot load alerts: ${this.#error}`);
+    setText(byId('alerts-note'), this.#alerts.note(words));
   }
 }
 

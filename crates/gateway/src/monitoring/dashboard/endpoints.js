@@ -4,7 +4,9 @@
 import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, count, duration, plural } from './format.js';
-import { getJson, messageOf, postJson } from './node.js';
+import { Loader } from './loader.js';
+import { postJson } from './node.js';
+import { failureOf, onSend } from './sending.js';
 
 /**
  * @typedef {{name: string, state: string, waiting: number} & Partial<Record<'kind' | 'address' | 'sender' | 'until' | 'oldest'
@@ -25,31 +27,26 @@ const STATES = {
  */
 const COLOURS = { active: 'up', disabled: 'down', unserved: 'down' };
 
+/** What the success of each action is called. */
+const DONE = { test: 'tested', pause: 'paused', enable: 'enabled' };
+
 export class Endpoints {
-  /**
-   * All endpoints, as the node lists them.
-   * @type {Endpoint[]}
-   */
-  known = [];
-  /** @type {string | null} */
-  #error = null;
+  /** @type {Loader<Endpoint[]>} */
+  #endpoints;
   /** @type {Children<Endpoint>} */
   #rows = new Children(bodyOf('endpoints-table'), (endpoint) => createEndpoint(endpoint, () => this.load()));
-  #invalidate;
 
   /** @param {() => void} invalidate */
   constructor(invalidate) {
-    this.#invalidate = invalidate;
+    this.#endpoints = new Loader('endpoints', 'v1/endpoints', invalidate);
   }
 
-  async load() {
-    try {
-      this.known = await getJson('v1/endpoints');
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    this.#invalidate();
+  get known() {
+    return this.#endpoints.data ?? [];
+  }
+
+  load() {
+    return this.#endpoints.load();
   }
 
   /** Returns whether anything waits, fails or is switched off. */
@@ -57,10 +54,16 @@ export class Endpoints {
     this.#rows.show(this.known, ({ name }) => name);
     setHidden(byId('endpoints-table'), this.known.length === 0);
     const words = this.known.length === 0 ? 'No webhook or on-call service is defined.' : `${plural(this.known.length, 'webhook or on-call service', 'webhooks and on-call services')}.`;
-    setText(byId('endpoints-note'), this.#error === null ? words : `Cannot load endpoints: ${this.#error}`);
+    setText(byId('endpoints-note'), this.#endpoints.note(words));
     return this.known.some((endpoint) => endpoint.waiting > 0 || endpoint.failing_since || endpoint.state !== 'active');
   }
 }
+
+/**
+ * Such as `not accepted, status 503: try later`.
+ * @param {{ok: boolean, status: number | null, answer: string}} test
+ */
+const testWords = ({ ok, status, answer }) => `${ok ? 'accepted' : 'not accepted'}${status === null ? '' : `, status ${status}`}${answer ? `: ${answer}` : ''}`;
 
 /**
  * @param {Endpoint} endpoint
@@ -74,21 +77,22 @@ function createEndpoint(endpoint, reload) {
   const test = make('button', { type: 'button', title: 'Send a test' }, 'Test');
   const toggle = make('button', { type: 'button' });
   const answer = make('small', { role: 'status' });
+  setAttribute(actions, 'data-needs', 'administer_endpoints');
   actions.append(test, ' ', toggle, ' ', answer);
   const isOff = () => endpoint.state === 'paused' || endpoint.state === 'disabled';
-  /** @param {string} action */
+  /** @param {keyof DONE} action */
   const act = async (action) => {
-    setText(answer, '…');
+    setText(answer, 'Waiting…');
     try {
       const result = await postJson(`v1/endpoints/${encodeURIComponent(endpoint.name)}/${action}`, {});
-      setText(answer, action === 'test' ? `${result.ok ? 'accepted' : 'not accepted'}: ${result.answer}` : '');
+      setText(answer, action === 'test' ? testWords(result) : '');
     } catch (err) {
-      setText(answer, messageOf(err));
+      setText(answer, failureOf(DONE[action], err));
     }
     reload();
   };
-  test.addEventListener('click', () => act('test'));
-  toggle.addEventListener('click', () => act(isOff() ? 'enable' : 'pause'));
+  onSend(test, () => act('test'));
+  onSend(toggle, () => act(isOff() ? 'enable' : 'pause'));
   return {
     element,
     /** @param {Endpoint} row */

@@ -43,7 +43,7 @@ export const levelOf = (problems) => worstOf(problems.map(({ severity }) => ({ l
 /**
  * A line for each cause, in the order of the problems. What follows from a cause is a part of its line.
  * @param {Problem[]} all
- * @param {Map<string, number>} deadLetters by work group, the dead letters that the user of this browser has not settled
+ * @param {Map<string, number>} deadLetters by work group, the dead letters that the user of this browser has not dismissed
  * @returns {Finding[]}
  */
 export function findings(all, deadLetters) {

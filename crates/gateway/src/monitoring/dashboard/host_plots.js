@@ -6,6 +6,7 @@ import { byId, make, setHidden, setText } from './dom.js';
 import { amount, count } from './format.js';
 import { messageOf } from './node.js';
 import { Plot } from './plot.js';
+import { retryPageAfter } from './retry.js';
 import { CPU, LOG_ERRORS, MEMORY, getTrends, isOfBus, labelOf, namesOf, plotOf, titleOf } from './trends.js';
 
 /**
@@ -50,6 +51,7 @@ export class HostPlots {
       if (request === this.#requests) this.#trends = trends;
       this.#draw();
     } catch (err) {
+      retryPageAfter(err);
       if (request === this.#requests) setText(byId('story-plots-note'), `Cannot load the series: ${messageOf(err)}`);
     }
   }

@@ -6,7 +6,7 @@ import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, inputById, make, selectById, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { levelOf, worstOf } from './findings.js';
 import { compareNames, count, plural, tagsText } from './format.js';
-import { getJson, messageOf } from './node.js';
+import { Loader } from './loader.js';
 
 /**
  * @import {Finding} from './findings.js'
@@ -24,17 +24,14 @@ const RANKS = ['bad', 'warn', undefined];
 const FULL_PERCENT = 95;
 
 export class Hosts {
-  /** @type {Map<string, Figures>} */
-  #figures = new Map();
-  #error = '';
-  #isLoading = false;
+  /** @type {Loader<{hosts: Record<string, Figures>}>} */
+  #figures;
   #showsAll = false;
   #rows = new Children(bodyOf('hosts-table'), createHost);
-  #redraw;
 
   /** @param {() => void} redraw */
   constructor(redraw) {
-    this.#redraw = redraw;
+    this.#figures = new Loader('the figures', 'v1/hosts', redraw);
     for (const id of ['hosts-filter', 'hosts-order']) byId(id).addEventListener('input', redraw);
     byId('hosts-all').addEventListener('click', () => {
       this.#showsAll = !this.#showsAll;
@@ -42,16 +39,8 @@ export class Hosts {
     });
   }
 
-  async load() {
-    if (this.#isLoading) return;
-    this.#isLoading = true;
-    try {
-      [this.#figures, this.#error] = [new Map(Object.entries((await getJson('v1/hosts')).hosts)), ''];
-    } catch (err) {
-      [this.#figures, this.#error] = [new Map(), `Cannot load the figures: ${messageOf(err)}`];
-    }
-    this.#isLoading = false;
-    this.#redraw();
+  load() {
+    return this.#figures.load();
   }
 
   /**
@@ -59,9 +48,11 @@ export class Hosts {
    * @param {Finding[]} problems
    */
   show(mesh, problems) {
-    const names = new Set([...mesh.nodes.keys(), ...mesh.lives.keys(), ...this.#figures.keys()]);
+    const { data, error } = this.#figures;
+    const byHost = new Map(Object.entries(error === null ? data?.hosts ?? {} : {}));
+    const names = new Set([...mesh.nodes.keys(), ...mesh.lives.keys(), ...byHost.keys()]);
     const rows = [...names].map((name) => {
-      const figures = this.#figures.get(name);
+      const figures = byHost.get(name);
       return {
         name,
         state: mesh.lives.get(name)?.state ?? 'unknown',
@@ -80,7 +71,7 @@ export class Hosts {
     setHidden(byId('hosts-tools'), rows.length <= MAX_LISTED && filter === '');
     setHidden(byId('hosts-all'), wanted.length <= MAX_LISTED);
     setText(byId('hosts-all'), this.#showsAll ? 'Show fewer' : `Show all ${count(wanted.length)} hosts`);
-    setText(byId('hosts-note'), this.#error || (filter !== '' && wanted.length === 0 ? 'No host matches.' : 'Select one to see its story.'));
+    setText(byId('hosts-note'), this.#figures.note(filter !== '' && wanted.length === 0 ? 'No host matches.' : 'Select one to see its story.'));
   }
 }
 

@@ -23,8 +23,8 @@ export function showLines(page, past, selection) {
   setText(byId(`${page}-missing`), past.missing().join(' '));
   setAttribute(byId(`${page}-link`), 'href', linkTo(page, { ...selection, since, until }));
   setHidden(byId(`${page}-earlier`), cutAt === null);
-  // The cut may lie among the messages of one millisecond, so that millisecond is read again, but only once.
-  setAttribute(byId(`${page}-earlier`), 'href', cutAt && linkTo(page, { ...selection, at: null, since, until: Math.min(cutAt + 1, until - 1) }));
+  // The cut may lie among the messages of one millisecond, so that millisecond is read again.
+  setAttribute(byId(`${page}-earlier`), 'href', cutAt && linkTo(page, { ...selection, at: null, since, until: cutAt + 1 }));
 }
 
 /**

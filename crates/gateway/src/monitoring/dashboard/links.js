@@ -2,6 +2,7 @@
 // The table of the links of one member, with their lanes and the epochs of its peers.
 
 import { createBadge } from './badge.js';
+import { whileConnected } from './connection.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural, roundTrip } from './format.js';
 import { MAX_DRAWN, carriedWords } from './members.js';
@@ -32,7 +33,7 @@ export class Links {
       words += `: ${others.length === 0 ? 'all running members are linked' : 'only those with a problem'}. Select a node to see all of its links.`;
     }
     setAttribute(byId('links-split'), 'data-crowded', isCrowded);
-    setText(byId('links-note'), words);
+    setText(byId('links-note'), whileConnected(words));
     setHidden(byId('links-table'), others.length === 0);
     this.#rows.show(from ? others.map((other) => ({ mesh, from, other })) : [], ({ other }) => other.name);
   }

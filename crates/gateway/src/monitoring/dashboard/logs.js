@@ -10,14 +10,23 @@ import { SelectionForm } from './selection_form.js';
 export class Logs {
   /** @type {Past | null} */
   #past = null;
+  /** @type {import('./address.js').Selection} */
+  #selection = {};
   #form = new SelectionForm('logs');
 
   /** @param {import('./address.js').Selection} selection */
-  async open(selection) {
+  open(selection) {
+    this.#selection = selection;
+    this.#form.fill(selection);
+    this.reload();
+  }
+
+  async reload() {
+    const selection = this.#selection;
     const past = new Past(periodOf(selection));
     const draw = () => showLines('logs', past, selection);
+    this.#past?.close();
     this.#past = past;
-    this.#form.fill(selection);
     draw();
     const { text, match, service, severity } = selection;
     const hosts = valuesOf(selection.host);

@@ -5,6 +5,7 @@ import { Account } from './account.js';
 import { Actions } from './actions.js';
 import { readAddress } from './address.js';
 import { Alerts } from './alerts.js';
+import { connection, isConnected } from './connection.js';
 import { DeadLetters } from './dead_letters.js';
 import { make, selectById } from './dom.js';
 import { Endpoints } from './endpoints.js';
@@ -48,8 +49,6 @@ const TICK_MS = 1000;
 const NARROW = matchMedia('(max-width: 820px)');
 
 const mesh = new Mesh();
-/** @type {import('./verdict.js').Connection} */
-const connection = { state: 'connecting', since: Date.now(), words: '' };
 /** @type {string | null} the node whose instances, links and work are shown; null for the whole mesh */
 let scope = null;
 let isDue = false;
@@ -126,8 +125,8 @@ function messagesPage() {
   const subscriptions = new Subscriptions(invalidate, () => tail.subscriptions);
   listenToKeys(tail);
   return {
-    open: () => tail.setShown(true),
-    close: () => tail.setShown(false),
+    open: (selection) => tail.open(selection),
+    close: () => tail.close(),
     load: () => [subscriptions, publishForm].forEach((panel) => panel.load()),
     show() {
       instances.show(mesh, scope);
@@ -144,11 +143,11 @@ function meshPage() {
   const [members, zones, links] = [new Members(), new Zones(), new Links()];
   const [streams, processes, endpoints] = [new Streams(invalidate), new Processes(invalidate), new Endpoints(invalidate)];
   const topology = new Topology((name) => setScope(name === scope ? null : name));
-  const groups = new Groups((group) => deadLetters.list(group));
+  const groups = new Groups((group) => deadLetters.list(group), invalidate);
   return {
-    load: () => [streams, processes, endpoints].forEach((panel) => panel.load()),
+    load: () => [groups, streams, processes, endpoints].forEach((panel) => panel.load()),
     show() {
-      members.show(mesh, new Set(verdict.problems.flatMap(({ nodes }) => nodes)), verdict.judgement?.members);
+      members.show(mesh, new Set(verdict.problems.flatMap(({ nodes }) => nodes)), verdict.members);
       zones.show(mesh);
       links.show(mesh, scope);
       topology.show(mesh, scope);
@@ -156,7 +155,7 @@ function meshPage() {
       for (const id of ['members', 'links']) fold(id, !NARROW.matches);
       fold('groups', groups.show(mesh, scope));
       fold('streams', streams.show());
-      fold('processes', processes.show());
+      fold('processes', processes.show(streams.known));
       fold('endpoints', endpoints.show());
     },
   };
@@ -174,19 +173,19 @@ function fold(id, isBusy) {
 function follow() {
   folds.open(readAddress().target);
   pages.follow();
-  if (connection.state === 'open') pages.current.load?.();
+  if (isConnected()) pages.load();
   draw();
 }
 
 /** Requests data that snapshots lack. */
 async function loadData() {
-  if (connection.state !== 'open' || isAsking()) return;
+  if (!isConnected() || isAsking()) return;
   // The title of a hidden tab counts the problems, too.
   verdict.load();
   if (document.hidden) return;
   account.load();
   alerts.load();
-  pages.current.load?.();
+  pages.load();
   try {
     mesh.onMembers(await getJson('v1/members'));
     mesh.onLives(await getJson('v1/lives'));
@@ -238,7 +237,7 @@ function draw() {
 }
 
 function showVerdict() {
-  verdict.show({ connection, viewer: mesh.viewer, alerts: alerts.known, deadLetters: deadLetters.waiting() });
+  verdict.show({ viewer: mesh.viewer, alerts: alerts.known, deadLetters: deadLetters.waiting() });
 }
 
 /** @param {HTMLSelectElement} select */

@@ -3,6 +3,7 @@
 
 import { linkTo } from './address.js';
 import { createBadge } from './badge.js';
+import { isConnected, whileConnected } from './connection.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, setWords, tableRow } from './dom.js';
 import { bytes, clock, count, duration, list, rate } from './format.js';
 import { isOverdue, remedy } from './lives.js';
@@ -48,7 +49,7 @@ export class Members {
    * `troubled` has the names of the members with a problem, and `counted` how many are up.
    * @param {Mesh} mesh
    * @param {Set<string>} troubled
-   * @param {{up: number, all: number} | undefined} counted
+   * @param {{up: number, all: number} | null} counted
    */
   show(mesh, troubled, counted) {
     const isCrowded = mesh.list().length > MAX_DRAWN;
@@ -57,7 +58,8 @@ export class Members {
     this.#absent.show(mesh.absent(), ({ node }) => node);
     setHidden(byId('absent'), mesh.absent().length === 0);
     const signed = mesh.list().every(({ snapshot }) => snapshot?.signed !== false) ? 'signed' : 'not signed';
-    setText(byId('members-note'), counted === undefined ? '' : `${count(counted.up)} of ${count(counted.all)} up, as seen by ${mesh.viewer ?? 'this node'}. Messages are ${signed}.`);
+    const up = counted === null ? 'It is not known yet how many are up' : `${count(counted.up)} of ${count(counted.all)} up, as seen by ${mesh.viewer ?? 'this node'}`;
+    setText(byId('members-note'), whileConnected(`${up}. Messages are ${signed}.`));
   }
 }
 
@@ -75,13 +77,14 @@ function createMember({ node }) {
     update({ mesh, node }) {
       const isUp = mesh.isUp(node);
       const isSilent = node.snapshot !== null && mesh.isSilent(node);
-      const shown = isUp && isSilent && node.state === 'alive' ? 'silent' : mesh.parting(node) ?? node.state;
+      const reported = isUp && isSilent && node.state === 'alive' ? 'silent' : mesh.parting(node) ?? node.state;
+      const shown = isConnected() ? reported : 'unknown';
       setAttribute(element, 'data-state', shown);
       const changed = mesh.parting(node) ? mesh.lives.get(node.name)?.since : node.sawChange && node.since;
-      const since = changed ? ` since ${clock(changed)}` : '';
+      const since = changed && isConnected() ? ` since ${clock(changed)}` : '';
       badge.update(shown, STATES[shown] ?? ['?', shown], carriedWords(mesh.lives.get(node.name)?.carried_by) || since);
       const { snapshot } = node;
-      const isFresh = snapshot !== null && isUp && !isSilent;
+      const isFresh = snapshot !== null && isUp && !isSilent && isConnected();
       let sum = null;
       for (const rates of node.rates.values()) if (rates) sum = (sum ?? 0) + rates.published;
       setText(uptime, isFresh ? duration(snapshot.uptime_ms) : '–');

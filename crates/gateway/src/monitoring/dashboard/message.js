@@ -1,11 +1,12 @@
 // @ts-check
 // Details of one message: its fields, signature, original payload and related messages.
 
+import { mayReceive } from './account.js';
 import { chain, searchRelated } from './chain.js';
 import { byId, make, setHidden, setText } from './dom.js';
 import { count, exactClock, plural } from './format.js';
-import { ALL, withoutPrivate } from './instance_names.js';
-import { isDenied, messageOf } from './node.js';
+import { ALL } from './instance_names.js';
+import { messageOf } from './node.js';
 
 /**
  * @import {Candidate} from './chain.js'
@@ -132,7 +133,7 @@ export class MessageDetail {
     button.disabled = true;
     setText(note, 'Searching…');
     try {
-      const { found, seen, leftOut } = await searchWhereAllowed(message, this.#all());
+      const { found, seen, leftOut } = await searchRelated(message, this.#all(), ALL.filter(mayReceive), readMessage);
       if (this.#message !== message) return;
       this.#searchResults = found;
       const size = chain(message, this.#all()).length;
@@ -159,19 +160,6 @@ export class MessageDetail {
 function around(all, place) {
   const first = Math.max(0, Math.min(place - MAX_LISTED / 2, all.length - MAX_LISTED));
   return all.slice(first, first + MAX_LISTED);
-}
-
-/**
- * @param {Message} message
- * @param {Candidate[]} known
- */
-async function searchWhereAllowed(message, known) {
-  try {
-    return await searchRelated(message, known, ALL, readMessage);
-  } catch (err) {
-    if (!isDenied(err)) throw err;
-    return searchRelated(message, known, withoutPrivate(ALL), readMessage);
-  }
 }
 
 /**

@@ -6,6 +6,7 @@ import { Children, bodyOf, byId, inputById, make, setAttribute, setHidden, setTe
 import { amount, count, duration, plural } from './format.js';
 import { messageOf } from './node.js';
 import { Plot } from './plot.js';
+import { retryPageAfter } from './retry.js';
 import { EMPTY_PERIOD, SelectionForm } from './selection_form.js';
 import { CPU, getSeries, getTrends, isOfBus, labelOf, namesOf, plotOf, titleOf } from './trends.js';
 
@@ -32,15 +33,20 @@ export class Metrics {
   constructor() {
     byId('metrics-plot').append(this.#plot.element);
     byId('metrics-filter').addEventListener('input', () => this.#showNames());
-    byId('metrics-all').addEventListener('change', () => this.#selection && this.open(this.#selection));
+    byId('metrics-all').addEventListener('change', () => this.reload());
   }
 
   /** @param {import('./address.js').Selection} given */
   open(given) {
     const selection = { ...given, name: given.name || CPU };
-    [this.#selection, this.#dueAt] = [selection, 0];
+    this.#selection = selection;
     this.#form.fill(selection);
     setText(byId('metrics-title'), titleOf(selection.name));
+    this.reload();
+  }
+
+  reload() {
+    this.#dueAt = 0;
     showNote('Loading…');
     this.#showNames();
     this.load();
@@ -63,6 +69,7 @@ export class Metrics {
       const trends = await getTrends({ names: selection.name.replace(/[,\\]/g, '\\$&'), hosts, tags, labels, ...period });
       if (this.#selection === selection) this.#draw(trends, selection, period);
     } catch (err) {
+      retryPageAfter(err);
       if (this.#selection === selection) showNote(`Cannot load the series: ${messageOf(err)}`);
     }
     if (this.#selection === selection && !selection.until) this.#dueAt = Date.now() + REFRESH_MS;
@@ -92,6 +99,7 @@ export class Metrics {
       const { series, truncated } = await getSeries({});
       [this.#series, this.#namesNote] = [series, truncated ? 'There are more names than the node can list.' : ''];
     } catch (err) {
+      retryPageAfter(err);
       this.#namesNote = `Cannot load the names: ${messageOf(err)}`;
     }
     this.#showNames();

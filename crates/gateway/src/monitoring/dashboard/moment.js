@@ -4,6 +4,7 @@
 import { queryOf } from './address.js';
 import { clock } from './format.js';
 import { getJson, messageOf } from './node.js';
+import { retryPageAfter } from './retry.js';
 import { DISKS, LOG_ERRORS } from './trends.js';
 
 /**
@@ -59,6 +60,7 @@ export async function causeOf(host, { at, key, context }) {
     if (lines.length === 0) return { ...none, note: note || none.note };
     return { title: found.shows_cause ? 'Likeliest cause' : `The last lines of ${host}, which need not show a cause`, lines, note };
   } catch (err) {
+    retryPageAfter(err);
     return { title: 'The logs were not searched', lines: [], note: messageOf(err) };
   }
 }

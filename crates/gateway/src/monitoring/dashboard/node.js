@@ -70,9 +70,18 @@ export const messageOf = (err) => (err instanceof Error ? err.message : String(e
 /** @param {unknown} err */
 export const isDenied = (err) => err instanceof Error && 'reason' in err && err.reason === 'denied';
 
-/** @param {string} path */
-export async function getJson(path) {
-  return (await request(path)).json();
+/**
+ * Whether a request has failed because the node is away: nothing has answered, or only a proxy, or the node is stopping.
+ * @param {unknown} err
+ */
+export const isUnanswered = (err) => !(err instanceof Refused) || err.reason === null || err.reason === 'stopping';
+
+/**
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ */
+export async function getJson(path, signal) {
+  return (await request(path, { signal })).json();
 }
 
 /**

@@ -3,12 +3,14 @@
 
 import { readAddress } from './address.js';
 import { byId, setAttribute, setHidden } from './dom.js';
+import { takeRetry } from './retry.js';
 
 /**
  * @typedef {object} Page
  * @property {(selection: import('./address.js').Selection) => void} [open] called for each new address of the page
  * @property {() => void} [close] called when the address changes again
  * @property {() => void} [load] requests its data, every few seconds
+ * @property {() => void} [reload] repeats the requests of `open`, after the node has not answered one of them
  * @property {() => void} [show] draws it
  */
 
@@ -33,11 +35,19 @@ export class Pages {
     return this.#pages[this.#id];
   }
 
+  /** Requests the data of the current page. Call it only while the node answers. */
+  load() {
+    if (takeRetry()) this.current.reload?.();
+    this.current.load?.();
+  }
+
   follow() {
     const { target, selection } = readAddress();
     const element = document.getElementById(target === 'story' && !selection.host ? 'hosts' : target || 'overview');
     const page = byId(element?.closest('.page')?.id ?? 'overview');
     this.current.close?.();
+    // The new page makes its own requests.
+    takeRetry();
     this.#id = page.id;
     for (const id of Object.keys(this.#pages)) setHidden(byId(id), id !== page.id);
     for (const link of byId('pages').querySelectorAll('a')) setAttribute(link, 'aria-current', link.hash === `#${page.id}` && 'page');

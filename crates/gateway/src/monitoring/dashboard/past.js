@@ -5,16 +5,18 @@ import { queryOf } from './address.js';
 import { EventStream } from './event_stream.js';
 import { clock, list } from './format.js';
 import { CAUSES } from './gaps.js';
+import { retryPage } from './retry.js';
 import { alertReader, hasText, healthReader, lifeReader, logReader } from './timeline.js';
 
 /**
  * @typedef {import('./timeline.js').Line} Line
+ * @typedef {import('./timeline.js').Message} Message
  * @typedef {import('./timeline.js').Reader} Reader
  * @typedef {{name: string, patterns: string[], filters: import('./address.js').Query, last: number, read: Reader,
  *   until?: number}} Part
  */
 
-/** The newest lines of each part that are shown. */
+/** The newest lines of each part that are shown, beside those of the last millisecond of the period. */
 const MAX_LINES = 500;
 /** The newest messages that are read for a part of which few become lines. A week has 20,160 reports of the load. */
 const MAX_MESSAGES = 25_000;
@@ -88,9 +90,9 @@ export class Past {
     if (this.period.since >= this.period.until) return;
     for (const part of parts) {
       if (this.#isClosed) return;
-      const lines = (await this.#replay(part)).reverse();
-      if (lines.length > MAX_LINES) this.#cut(part, lines[MAX_LINES - 1].at);
-      this.lines = [...this.lines, ...lines.slice(0, MAX_LINES)].sort((a, b) => b.at - a.at);
+      const lines = await this.#linesOf(part);
+      if (this.#isClosed) return;
+      this.lines = [...this.lines, ...lines].sort(newestFirst);
       this.isLoading = part !== parts.at(-1);
       onPart();
     }
@@ -107,33 +109,54 @@ export class Past {
   }
 
   /**
+   * The newest lines of a part. They include all of the period's last millisecond, since no earlier period could divide these:
+   * many programs state only the second of a line.
    * @param {Part} part
-   * @returns {Promise<Line[]>} oldest first
    */
-  #replay(part) {
-    const [{ since }, until] = [this.period, Math.min(part.until ?? Infinity, this.period.until)];
+  async #linesOf(part) {
+    const { since } = this.period;
+    const until = Math.min(part.until ?? Infinity, this.period.until);
+    const lastMoment = until - 1;
+    let messages = await this.#replay(part, { since, until });
+    /** @type {Message[]} */
+    let ofLastMoment = [];
+    if (messages.length >= part.last && oldestOf(messages) >= lastMoment) {
+      ofLastMoment = await this.#replay({ ...part, last: MAX_MESSAGES }, { since: lastMoment, until });
+      if (ofLastMoment.length >= MAX_MESSAGES) this.#lacks(part, `Too much to show at ${clock(lastMoment)}: narrow the search`);
+      messages = await this.#replay(part, { since, until: lastMoment });
+    }
+    if (messages.length >= part.last) this.#cut(part, oldestOf(messages));
+    const lines = [...messages, ...ofLastMoment].flatMap((message) => part.read(message)).reverse().sort(newestFirst);
+    const shown = MAX_LINES + lines.filter(({ at }) => at >= lastMoment).length;
+    if (lines.length > shown) this.#cut(part, lines[shown - 1].at);
+    return lines.slice(0, shown);
+  }
+
+  /**
+   * @param {Part} part
+   * @param {import('./address.js').Period} period
+   * @returns {Promise<Message[]>} oldest first
+   */
+  async #replay(part, { since, until }) {
+    if (this.#isClosed || since >= until) return [];
     const query = queryOf({ from: `time:${new Date(since).toISOString()}`, until, last: String(part.last), format: 'sse', pattern: part.patterns, ...part.filters });
-    /** @type {Line[]} */
-    const lines = [];
-    let [seen, oldest] = [0, Infinity];
+    /** @type {Message[]} */
+    const messages = [];
     return new Promise((resolve) => {
       const end = () => {
         this.#stream?.close();
-        if (seen >= part.last) this.#cut(part, oldest);
-        resolve(lines);
+        resolve(messages);
       };
       this.#stream = new EventStream(`v1/subscribe?${query}`, {
         silenceMs: SILENCE_MS,
         onState: (state, words) => {
           if (state === 'open') return;
+          if (state === 'lost') retryPage();
           this.#lacks(part, `Not loaded: ${words || 'the node did not answer to the end'}`);
           end();
         },
         onEvent: (name, data) => {
-          if (name === 'message') {
-            [seen, oldest] = [seen + 1, Math.min(oldest, Date.parse(data.record?.time ?? data.timestamp))];
-            lines.push(...part.read(data));
-          }
+          if (name === 'message') messages.push(data);
           const lack = lackOf(data);
           if (lack !== null) this.#lacks(part, ...lack);
           if (name === 'live') end();
@@ -163,6 +186,12 @@ export class Past {
     this.#missing.set(words, lack);
   }
 }
+
+/** @type {(a: Line, b: Line) => number} */
+const newestFirst = (a, b) => b.at - a.at;
+
+/** @param {Message[]} messages */
+const oldestOf = (messages) => messages.reduce((oldest, { record, timestamp }) => Math.min(oldest, Date.parse(record?.time ?? timestamp)), Infinity);
 
 /**
  * What an event of a replay says is missing.

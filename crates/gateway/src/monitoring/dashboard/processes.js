@@ -1,9 +1,12 @@
 // @ts-check
 // Processes: their state, their runs as trees with times, and buttons to continue those that are stuck.
 
+import { mayReceive } from './account.js';
 import { Children, bodyOf, byId, inputById, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { clock, count, duration, plural } from './format.js';
+import { Loader } from './loader.js';
 import { getJson, messageOf, postJson } from './node.js';
+import { failureOf, onSend } from './sending.js';
 
 /**
  * A process as the node lists it. It has a `problem` in place of its figures if its home does not answer.
@@ -26,12 +29,8 @@ const CONTINUATIONS = {
 };
 
 export class Processes {
-  /** @type {Process[]} */
-  known = [];
-  /** @type {string | null} */
-  #error = null;
-  /** The node waits some seconds for a home that is away. */
-  #isLoading = false;
+  /** @type {Loader<Process[]>} */
+  #processes;
   /**
    * The process whose runs are listed, and the run that is searched for.
    * @type {{process: string, search: string} | null}
@@ -39,15 +38,17 @@ export class Processes {
   #listed = null;
   /** @type {Element | null} */
   #opener = null;
-  /** @type {Children<Process>} */
+  /** @type {Children<Process & {mayRead: boolean}>} */
   #rows = new Children(bodyOf('processes-table'), ({ process }) => createProcess(() => this.#open(process)));
   /** @type {Children<Run>} */
   #runs = new Children(byId('runs-list'), ({ run }) => createRun((how) => this.#continue(run, how)));
-  #invalidate;
 
   /** @param {() => void} invalidate */
   constructor(invalidate) {
-    this.#invalidate = invalidate;
+    this.#processes = new Loader('processes', async (get) => {
+      const [processes] = await Promise.all([get('v1/processes'), this.#loadRuns()]);
+      return processes;
+    }, invalidate);
     byId('runs-close').addEventListener('click', () => {
       this.#listed = null;
       setHidden(byId('runs'), true);
@@ -60,28 +61,27 @@ export class Processes {
     });
   }
 
-  async load() {
-    if (this.#isLoading) return;
-    this.#isLoading = true;
-    try {
-      this.known = await getJson('v1/processes');
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    this.#invalidate();
-    await this.#loadRuns();
-    this.#isLoading = false;
+  get known() {
+    return this.#processes.data ?? [];
   }
 
-  /** @returns {boolean} whether a run is stuck, or a process has a problem */
-  show() {
+  load() {
+    return this.#processes.load();
+  }
+
+  /**
+   * @param {import('./streams.js').Stream[]} streams
+   * @returns {boolean} whether a run is stuck, or a process has a problem
+   */
+  show(streams) {
     // Most meshes have none.
     setHidden(byId('processes'), this.known.length === 0);
-    this.#rows.show(this.known, ({ process }) => process);
+    // Runs have the topics and the reasons of messages.
+    const rows = this.known.map((process) => ({ ...process, mayRead: mayReceive(streams.find(({ stream }) => stream === process.stream)?.instance) }));
+    this.#rows.show(rows, ({ process }) => process);
     const stuck = this.known.reduce((sum, process) => sum + (process.stuck ?? 0), 0);
     const words = `${plural(this.known.length, 'process', 'processes')}${stuck > 0 ? `; ${plural(stuck, 'run waits', 'runs wait')} for a person` : ''}.`;
-    setText(byId('processes-note'), this.#error === null ? words : `Cannot load processes: ${this.#error}`);
+    setText(byId('processes-note'), this.#processes.note(words));
     return stuck > 0 || this.known.some(({ problem }) => problem !== undefined);
   }
 
@@ -131,8 +131,7 @@ export class Processes {
   async #continue(run, how) {
     if (this.#listed === null) return;
     await postJson(`${runsOf(this.#listed.process)}/${run}/continue?exact`, { with: how });
-    await this.#loadRuns();
-    this.load();
+    await this.load();
   }
 }
 
@@ -148,8 +147,9 @@ function createProcess(onRuns) {
   actions.append(button);
   return {
     element,
-    /** @param {Process} process */
+    /** @param {Process & {mayRead: boolean}} process */
     update(process) {
+      setHidden(actions, !process.mayRead);
       setAttribute(element, 'data-process', process.process);
       setText(name, process.process);
       setText(start, `${process.start} in ${process.stream}`);
@@ -167,10 +167,10 @@ function createRun(onContinue) {
   const [title, reason, tree] = [make('strong'), make('p'), make('ul', { class: 'steps' })];
   const error = make('p', { class: 'error', role: 'alert', hidden: true });
   const buttons = Object.entries(CONTINUATIONS).map(([how, [text, hint]]) => {
-    const button = make('button', { type: 'button', title: hint }, text);
-    button.addEventListener('click', async () => {
+    const button = make('button', { type: 'button', 'data-needs': 'administer', title: hint }, text);
+    onSend(button, async () => {
       if (how !== 'retry' && !confirm(`${hint}? ${title.textContent}`)) return;
-      const words = await onContinue(how).then(() => '', (err) => messageOf(err));
+      const words = await onContinue(how).then(() => '', (err) => failureOf('continued', err));
       setText(error, words);
       setHidden(error, words === '');
     });

@@ -2,17 +2,15 @@
 // The form that publishes a test message. It offers the instances in which the visitor may publish, and is hidden if there
 // are none.
 
-import { byId, elementById, inputById, make, selectById, setAttribute, setHidden, setText } from './dom.js';
-import { getJson, messageOf, request } from './node.js';
+import { byId, elementById, inputById, make, selectById, setAttribute, setHidden, setWords } from './dom.js';
+import { Refused, getJson, request } from './node.js';
+import { failureOf, onSend } from './sending.js';
 
 export class PublishForm {
   #instance = selectById('publish-instance');
 
   constructor() {
-    byId('publish-form').addEventListener('submit', (event) => {
-      event.preventDefault();
-      this.#publish();
-    });
+    onSend(elementById('publish-send', HTMLButtonElement), () => this.#publish());
   }
 
   /** Asks the node where the visitor may publish. */
@@ -43,18 +41,19 @@ export class PublishForm {
       const headers = { 'content-type': 'application/x-ndjson' };
       const response = await request('v1/publish', { method: 'POST', headers, body: JSON.stringify(message) });
       const [answer] = (await response.text()).split('\n');
-      const { id, error } = JSON.parse(answer);
-      if (error) throw new Error(error);
-      show(`Published as ${type}: ${id}`);
+      const { id, warning, error, reason } = JSON.parse(answer);
+      if (error) throw new Refused(response.status, error, reason);
+      if (warning) show(`Published as ${type}: ${id}. Warning: ${warning}`, 'missing');
+      else show(`Published as ${type}: ${id}`);
     } catch (err) {
-      show(`Not published: ${messageOf(err)}`, 'error');
+      show(failureOf('published', err), 'error');
     }
   }
 }
 
 /** @param {string} words */
 function show(words, kind = 'muted') {
-  setText(byId('publish-answer'), words);
+  setWords(byId('publish-answer'), words);
   setAttribute(byId('publish-answer'), 'class', kind);
 }
 

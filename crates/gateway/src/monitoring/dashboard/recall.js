@@ -5,6 +5,7 @@
 import { periodOf } from './address.js';
 import { Refused, getJson } from './node.js';
 import { Past, alertsPart } from './past.js';
+import { retryPageAfter } from './retry.js';
 
 /**
  * @import {Alert} from './alerts.js'
@@ -21,6 +22,7 @@ export async function recall(id, host) {
   /** @type {Alert | null} */
   const listed = await getJson(`v1/alerts/${encodeURIComponent(id)}`).catch((err) => {
     if (err instanceof Refused && err.status === 404) return null;
+    retryPageAfter(err);
     throw err;
   });
   if (listed && listed.state !== 'cleared') return listed;

@@ -13,6 +13,8 @@ export class SelectionForm {
   #since = make('input', { type: 'datetime-local', step: 1, 'aria-label': 'From', title: 'From' });
   #until = make('input', { type: 'datetime-local', step: 1, 'aria-label': 'Until', title: 'Until; empty: now' });
   #fields;
+  /** @type {import('./address.js').Selection} */
+  #filled = {};
 
   /** @param {string} page */
   constructor(page) {
@@ -26,6 +28,8 @@ export class SelectionForm {
     form.addEventListener('submit', (event) => {
       event.preventDefault();
       const values = Object.fromEntries(this.#fields.map(({ name, value }) => [name, value.trim()]));
+      // A hidden field belongs to the value of another field, as an alert does to its host. The user cannot clear it.
+      for (const { name, dataset: { of } } of this.#fields) if (of && values[of] !== this.#filled[of]) delete values[name];
       const period = this.#period.value ? { since: this.#period.value } : { since: Date.parse(this.#since.value), until: Date.parse(this.#until.value) };
       const hash = linkTo(page, { ...values, ...period });
       // The same selection is loaded again.
@@ -36,6 +40,7 @@ export class SelectionForm {
 
   /** @param {import('./address.js').Selection} selection */
   fill(selection) {
+    this.#filled = selection;
     for (const field of this.#fields) field.value = selection[field.name] ?? '';
     const { since = '1h', until } = selection;
     const period = periodOf(selection);

@@ -5,7 +5,8 @@ import { linkTo } from './address.js';
 import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, setWords, tableRow } from './dom.js';
 import { clock, count, list, plural, tagsText } from './format.js';
-import { getJson, messageOf } from './node.js';
+import { Loader } from './loader.js';
+import { getJson } from './node.js';
 
 /**
  * @typedef {'healthy' | 'unknown' | 'degraded' | 'silent' | 'unhealthy'} Status
@@ -24,25 +25,13 @@ const RANKS = Object.keys(LOOKS);
 const COUNTED = ['healthy', 'degraded', 'unhealthy', 'silent', 'unknown'];
 
 export class Services {
-  /**
-   * The worst first, without their healthy hosts.
-   * @type {Service[]}
-   */
-  known = [];
-  /** @type {string[]} */
-  #missing = [];
+  /** @type {Loader<{services: Service[], missing: string[], joining?: boolean, unreached_zones?: string[]}>} */
+  #listing;
   /**
    * The name of the service whose hosts are shown, and these hosts.
    * @type {{name: string, hosts: Host[]} | null}
    */
   #opened = null;
-  /** @type {string | null} */
-  #error = null;
-  /** @type {string[]} */
-  #unreachedZones = [];
-  #isJoining = false;
-  #isLoading = false;
-  #hasAsked = false;
   /** @type {Children<Service & {isOpen: boolean}>} */
   #rows = new Children(bodyOf('services-table'), ({ service }) => createService(() => this.#open(service)));
   #hostRows = new Children(bodyOf('service-hosts-table'), createHost);
@@ -51,29 +40,30 @@ export class Services {
   /** @param {() => void} invalidate */
   constructor(invalidate) {
     this.#invalidate = invalidate;
+    this.#listing = new Loader('services', async (get) => {
+      const [listing] = await Promise.all([get('v1/services?brief'), this.#loadOpened(get)]);
+      listing.services.sort((/** @type {Service} */ a, /** @type {Service} */ b) => RANKS.indexOf(b.status) - RANKS.indexOf(a.status));
+      return listing;
+    }, invalidate);
   }
 
-  async load() {
-    if (this.#isLoading) return;
-    this.#isLoading = true;
-    try {
-      const [{ services, missing, joining = false, unreached_zones: zones = [] }] = await Promise.all([getJson('v1/services?brief'), this.#loadOpened()]);
-      this.known = services.sort((/** @type {Service} */ a, /** @type {Service} */ b) => RANKS.indexOf(b.status) - RANKS.indexOf(a.status));
-      [this.#missing, this.#unreachedZones, this.#isJoining, this.#error] = [missing, zones, joining, null];
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    [this.#isLoading, this.#hasAsked] = [false, true];
-    this.#invalidate();
+  /** The worst first, without their healthy hosts. */
+  get known() {
+    return this.#listing.data?.services ?? [];
   }
 
-  async #loadOpened() {
+  load() {
+    return this.#listing.load();
+  }
+
+  /** @param {(path: string) => Promise<any>} get */
+  async #loadOpened(get) {
     const opened = this.#opened;
     if (opened === null) return;
     // A comma separates names in the query.
     const query = opened.name.includes(',') ? '' : `?names=${encodeURIComponent(opened.name)}`;
     /** @type {{services: Service[]}} */
-    const { services } = await getJson(`v1/services${query}`);
+    const { services } = await get(`v1/services${query}`);
     opened.hosts = services.find(({ service }) => service === opened.name)?.hosts ?? [];
   }
 
@@ -85,12 +75,12 @@ export class Services {
     this.#opened = this.#opened?.name === name ? null : { name, hosts: this.known.find(({ service }) => service === name)?.hosts ?? [] };
     this.show();
     // The next load reports an error.
-    await this.#loadOpened().catch(() => {});
+    await this.#loadOpened(getJson).catch(() => {});
     this.#invalidate();
   }
 
   show() {
-    if (!this.#hasAsked) return;
+    const { missing = [], joining: isJoining = false, unreached_zones: unreachedZones = [] } = this.#listing.data ?? {};
     const opened = this.#opened;
     this.#rows.show(this.known.map((service) => ({ ...service, isOpen: service.service === opened?.name })), ({ service }) => service);
     this.#hostRows.show(opened?.hosts ?? [], (host) => `${host.reporting_node} ${host.node}`);
@@ -99,16 +89,16 @@ export class Services {
     setText(byId('service-hosts-title'), `Hosts of ${opened?.name ?? ''}`);
     const failing = this.known.filter(isFailing).length;
     const unknown = this.known.filter((service) => service.unknown > 0).length;
-    const isComplete = unknown === 0 && this.#missing.length + this.#unreachedZones.length === 0 && !this.#isJoining;
+    const isComplete = unknown === 0 && missing.length + unreachedZones.length === 0 && !isJoining;
     const counts = [plural(this.known.length, 'service')];
     if (failing > 0 || isComplete) counts.push(`${failing === 0 ? 'none' : count(failing)} failing`);
     if (unknown > 0) counts.push(`${count(unknown)} of unknown health on some host`);
     let words = `${counts.join(', ')}. Select one to see its hosts.`;
     if (this.known.length === 0) words = isComplete ? 'No service reports its health, and no host has checks.' : 'No service is known.';
-    if (this.#missing.length > 0) words += ` No answer from ${list(this.#missing)}.`;
-    if (this.#unreachedZones.length > 0) words += ` Zones that this node does not reach were not asked: ${list(this.#unreachedZones)}.`;
-    if (this.#isJoining) words += ' This host has not joined its mesh yet, and may not know all hosts.';
-    setText(byId('services-note'), this.#error === null ? words : `Cannot load services: ${this.#error}`);
+    if (missing.length > 0) words += ` No answer from ${list(missing)}.`;
+    if (unreachedZones.length > 0) words += ` Zones that this node does not reach were not asked: ${list(unreachedZones)}.`;
+    if (isJoining) words += ' This host has not joined its mesh yet, and may not know all hosts.';
+    setText(byId('services-note'), this.#listing.note(words));
   }
 }
 

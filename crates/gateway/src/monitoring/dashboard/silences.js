@@ -5,7 +5,10 @@ import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, elementById, inputById, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { onSubmit, openForm } from './form_dialog.js';
 import { clock, plural } from './format.js';
-import { getJson, messageOf, postJson, request } from './node.js';
+import { Loader } from './loader.js';
+import { postJson, request } from './node.js';
+import { createNotice, removeOutcomes } from './notices.js';
+import { failureOf, onSend } from './sending.js';
 
 /**
  * @typedef {Record<string, string[]>} Selector
@@ -16,13 +19,9 @@ import { getJson, messageOf, postJson, request } from './node.js';
 const STATES = { active: ['‖', 'active'], pending: ['○', 'pending'] };
 
 export class Silences {
-  /** @type {Silence[]} */
-  #known = [];
-  /** @type {string | null} */
-  #error = null;
-  #hasAsked = false;
+  /** @type {Loader<Silence[]>} */
+  #silences;
   #rows = new Children(bodyOf('silences-table'), () => createSilence((id) => this.#end(id)));
-  #invalidate;
   #onChange;
 
   /**
@@ -30,11 +29,13 @@ export class Silences {
    * @param {() => void} onChange called after this page has made or ended a silence
    */
   constructor(invalidate, onChange) {
-    this.#invalidate = invalidate;
+    this.#silences = new Loader('silences', 'v1/silences', invalidate);
     this.#onChange = onChange;
     byId('silence-new').addEventListener('click', () => this.ask({}));
-    byId('notice-close').addEventListener('click', () => setHidden(byId('notice'), true));
-    onSubmit('silence', 'Not silenced', async () => this.#changed('Silenced', await postJson('v1/silences', wanted())));
+    onSubmit('silence', 'silenced', () => {
+      const silence = wanted();
+      return { what: `silence ${selection(silence.select)}`, send: async () => this.#changed('Silenced', await postJson('v1/silences', silence)) };
+    });
   }
 
   /**
@@ -47,35 +48,31 @@ export class Silences {
     keysField().value = keys.join('\n');
   }
 
-  async load() {
-    try {
-      this.#known = await getJson('v1/silences');
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    this.#hasAsked = true;
-    this.#invalidate();
+  load() {
+    return this.#silences.load();
   }
 
   /** Returns whether any are listed. */
   show() {
-    if (!this.#hasAsked) return false;
-    const { length } = this.#known;
-    this.#rows.show(this.#known, ({ id }) => id);
+    const known = this.#silences.data ?? [];
+    const { length } = known;
+    this.#rows.show(known, ({ id }) => id);
     setHidden(byId('silences-table'), length === 0);
     const words = length === 0 ? 'No silences.' : `${plural(length, 'silence')}. Silenced alerts call nobody, and do not escalate.`;
-    setText(byId('silences-note'), this.#error === null ? words : `Cannot load silences: ${this.#error}`);
+    setText(byId('silences-note'), this.#silences.note(words));
     return length > 0;
   }
 
   /** @param {string} id */
   async #end(id) {
+    removeOutcomes();
+    const notice = createNotice();
+    notice.showWaiting(`end the silence ${id}`);
     try {
       const response = await request(`v1/silences/${encodeURIComponent(id)}`, { method: 'DELETE' });
-      this.#changed('Ended', await response.json());
+      notice.showOutcome(this.#changed('Ended', await response.json()));
     } catch (err) {
-      answer(`Not ended: ${messageOf(err)}`, true);
+      notice.showOutcome({ words: failureOf('ended', err), isProblem: true });
     }
   }
 
@@ -84,9 +81,10 @@ export class Silences {
    * @param {{select: Selector, warnings: string[]}} silence
    */
   #changed(done, { select, warnings }) {
-    answer([`${done}: ${selection(select)}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' '), warnings.length > 0);
     this.load();
     this.#onChange();
+    const words = [`${done}: ${selection(select)}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' ');
+    return { words, isProblem: warnings.length > 0 };
   }
 }
 
@@ -108,29 +106,19 @@ function wanted() {
 }
 
 /**
- * @param {string} words
- * @param {boolean} isProblem
- */
-function answer(words, isProblem) {
-  setHidden(byId('notice'), false);
-  setText(byId('notice-words'), words);
-  setAttribute(byId('notice-words'), 'class', isProblem && 'error');
-}
-
-/**
  * Such as `service db, tag role=web`.
  * @param {Selector} select
  */
 const selection = (select) => Object.entries(select).flatMap(([field, values]) => values.map((value) => `${field.slice(0, -1)} ${value}`)).join(', ');
 
-/** @param {(id: string) => void} end */
+/** @param {(id: string) => Promise<void>} end */
 function createSilence(end) {
   const { element, cells } = tableRow(['State', 'Silence', 'Selects', 'From', 'Until', 'By', 'Reason', 'Actions']);
   const badge = createBadge();
   const button = make('button', { type: 'button', 'data-needs': 'silence', title: 'What still fails pages then' }, 'End');
   cells[0].append(badge.element);
   cells[7].append(button);
-  button.addEventListener('click', () => end(element.dataset.silence ?? ''));
+  onSend(button, () => end(element.dataset.silence ?? ''));
   return {
     element,
     /** @param {Silence} silence */

@@ -21,7 +21,7 @@ import { Refused, hasCredentials, request } from './node.js';
  * @typedef {{node: string, epoch: number, at: string, uptime_ms: number, version: string, signed: boolean, open_alerts: number,
  *   zone?: string, other_zones?: Zone[], members: Member[], links: Link[], carried?: Record<string, string[]>,
  *   instances: InstanceRow[], process: {cpu_ms: number, resident_bytes: number | null} | null,
- *   groups?: Record<string, GroupCounts & {oldest: string | null, retention_used: number | null}>}} Snapshot
+ *   groups?: Record<string, GroupCounts & {oldest: string | null, retention_used: number | null, dead_open?: number}>}} Snapshot
  */
 
 const INTERVAL_MS = 1000;

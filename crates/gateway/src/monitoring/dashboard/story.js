@@ -9,9 +9,10 @@ import { HostPlots } from './host_plots.js';
 import { createLine, showLines } from './lines.js';
 import { drawLoad } from './load_plot.js';
 import { causeOf, contextOf, linesUpTo, momentOf } from './moment.js';
-import { getJson, messageOf } from './node.js';
+import { getJson, isUnanswered, messageOf } from './node.js';
 import { Past, alertsPart, storyParts } from './past.js';
 import { recall } from './recall.js';
+import { retryPageAfter } from './retry.js';
 import { SelectionForm } from './selection_form.js';
 import { alertReader } from './timeline.js';
 import { LOG_ERRORS } from './trends.js';
@@ -53,23 +54,34 @@ export class Story {
   }
 
   /** @param {import('./address.js').Selection} given */
-  async open(given) {
+  open(given) {
     const { host = '' } = given;
+    this.#selection = { ...given, host };
+    setText(byId('story-title'), `Story of ${host}`);
+    this.#form.fill(this.#selection);
+    this.reload();
+  }
+
+  async reload() {
+    if (this.#selection === null) return;
+    // A copy, by which late answers to the previous requests are told apart.
+    const selection = { ...this.#selection };
+    const { host } = selection;
     const address = location.hash;
-    const selection = { ...given, host };
     const past = new Past(periodOf(selection));
     /** @type {import('./load_plot.js').Sample[]} */
     const samples = [];
     const draw = () => this.#draw(past, samples, selection);
-    [this.#selection, this.#past, this.#cause] = [selection, past, LOADING];
-    setText(byId('story-title'), `Story of ${host}`);
-    this.#form.fill(selection);
+    this.#past?.close();
+    this.#selection = selection;
+    this.#past = past;
+    this.#cause = LOADING;
     this.#plots.clear();
     draw();
     showLinkNote('');
     await this.#alerts.load();
     await this.#recall(selection);
-    if (given.since) {
+    if (selection.since) {
       const moment = this.#momentOf(selection);
       if (moment && !moment.line) {
         causeOf(host, moment).then((cause) => {
@@ -80,9 +92,11 @@ export class Story {
       }
       await past.load(storyParts(selection, moment, new Map(this.#alertsOf(host).map(({ alert_id: id, title }) => [id, title])), samples), draw);
     } else {
-      const link = linkTo('story', { ...selection, ...(await this.#defaultsOf(selection)) });
+      const defaults = await this.#defaultsOf(selection);
       // The page is closed only a moment after the address has changed.
-      if (this.#selection === selection && location.hash === address) location.replace(link);
+      if (this.#selection !== selection || location.hash !== address) return;
+      if (defaults === null) setText(byId('story-note'), 'Not loaded: the node did not answer.');
+      else location.replace(linkTo('story', { ...selection, ...defaults }));
     }
   }
 
@@ -148,6 +162,7 @@ export class Story {
 
   /**
    * The moment and the period for an address without one: from an hour before the alert or the loss of the host, or a week if it is no member.
+   * Null if the node does not answer.
    * @param {Selection} selection
    */
   async #defaultsOf(selection) {
@@ -157,8 +172,12 @@ export class Story {
       const at = await raisedAt(alert, host);
       return { alert: alert.alert_id, at, ...periodAround(at) };
     }
-    /** @type {import('./lives.js').Life[]} */
-    const lives = await getJson('v1/lives').catch(() => []);
+    /** @type {import('./lives.js').Life[] | null} */
+    const lives = await getJson('v1/lives').catch((err) => {
+      retryPageAfter(err);
+      return isUnanswered(err) ? null : [];
+    });
+    if (lives === null) return null;
     const life = lives.find(({ node }) => node === host);
     // An alert that the node no longer knows may be days old.
     if (!life || id) return { since: '168h' };
@@ -254,7 +273,8 @@ function createAlert(actions) {
       const words = contextOf(alert, host).output;
       badge.update(...alertLook(alert.severity, isOver));
       setWords(output, typeof words === 'string' ? words : '');
-      buttons.update([alert]);
+      // Other hosts may share the alert, and must go on paging.
+      buttons.update([alert], [host]);
       setWords(title, alert.nodes.find(({ node }) => node === host && host !== alert.node)?.title ?? alert.title);
       // The list has only the time of the host that has failed first.
       const raised = alert.nodes.length > 1 ? `one alert for ${plural(alert.nodes.length, 'host')}` : `raised at ${clock(alert.raised_at)}`;

@@ -4,7 +4,7 @@
 import { Children, bodyOf, byId, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { sentence } from './findings.js';
 import { bytes, count, list, plural } from './format.js';
-import { getJson, messageOf } from './node.js';
+import { Loader } from './loader.js';
 
 /**
  * A stream as the node lists it. It has a `problem` in place of its figures if its home does not answer.
@@ -17,32 +17,25 @@ import { getJson, messageOf } from './node.js';
 const LABELS = ['Name', 'Topics', 'Home', 'Copies', 'Messages', 'Size', 'Last number', 'Problem'];
 const NUMBERS = ['Messages', 'Size', 'Last number'];
 
+/** @type {Record<string, string>} */
+const COPY_STATES = { current: 'is up to date', behind: 'is behind', away: 'is away' };
+
 export class Streams {
-  /** @type {Stream[]} */
-  known = [];
-  /** @type {string | null} */
-  #error = null;
-  /** The node waits some seconds for a home that is away. */
-  #isLoading = false;
+  /** @type {Loader<Stream[]>} */
+  #streams;
   #rows = new Children(bodyOf('streams-table'), createStream);
-  #invalidate;
 
   /** @param {() => void} invalidate */
   constructor(invalidate) {
-    this.#invalidate = invalidate;
+    this.#streams = new Loader('streams', 'v1/streams', invalidate);
   }
 
-  async load() {
-    if (this.#isLoading) return;
-    this.#isLoading = true;
-    try {
-      this.known = await getJson('v1/streams');
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    this.#isLoading = false;
-    this.#invalidate();
+  get known() {
+    return this.#streams.data ?? [];
+  }
+
+  load() {
+    return this.#streams.load();
   }
 
   /** @returns {boolean} whether a stream has a problem */
@@ -51,7 +44,7 @@ export class Streams {
     setHidden(byId('streams-table'), this.known.length === 0);
     const buckets = this.known.filter(({ bucket }) => bucket !== undefined).length;
     const words = this.known.length === 0 ? 'There are no streams or buckets.' : `${plural(this.known.length - buckets, 'stream')}, ${plural(buckets, 'bucket')}.`;
-    setText(byId('streams-note'), this.#error === null ? words : `Cannot load streams: ${this.#error}`);
+    setText(byId('streams-note'), this.#streams.note(words));
     return this.known.some((stream) => problemOf(stream) !== null);
   }
 }
@@ -65,12 +58,19 @@ function problemOf({ problem, problems }) {
 }
 
 /**
+ * Where the copies are, and what happens if the home fails.
  * @param {Stream} stream
- * @returns {string}
  */
-function copiesOf({ holders, failover }) {
-  if (!failover?.on) return `${holders ? `on ${list(holders)}` : 'none'}; no failover`;
-  return `failover, term ${failover.term}: ${list(failover.voters.map(({ node, state }) => `${node} ${state}`))}`;
+function copiesOf({ home, holders = [], failover }) {
+  if (!failover?.on) return holders.length === 0 ? `None: only ${home} has it.` : `On ${list(holders)}. No copy takes over by itself if ${home} fails.`;
+  const voters = failover.voters.filter(({ node }) => node !== home);
+  const states = new Map(voters.map(({ node, state }) => [node, state]));
+  const copies = [...new Set([...states.keys(), ...holders])].map((node) => `${node} ${COPY_STATES[states.get(node) ?? ''] ?? 'has a copy'}`);
+  const where = `${list(copies, copies.length)}.`;
+  // Only the home knows how far the copies are.
+  if (voters.some(({ state }) => state === 'unknown')) return where;
+  const canElect = voters.filter(({ state }) => state === 'current').length > failover.voters.length / 2;
+  return `${where} ${canElect ? 'A copy takes over' : 'Too few are up to date to take over'} if ${home} fails.`;
 }
 
 function createStream() {

@@ -5,7 +5,7 @@
 import { createBadge } from './badge.js';
 import { Children, bodyOf, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
 import { bytes, clock, count, plural } from './format.js';
-import { getJson, messageOf } from './node.js';
+import { Loader } from './loader.js';
 
 /**
  * @typedef {{node: string, instance: string, patterns: string[], queue_messages: number | null, queue_bytes: number | null,
@@ -33,15 +33,8 @@ const STATES = {
 const BREAKERS = { closed: ['●', 'closed'], half_open: ['▲', 'half open'], open: ['✕', 'open'] };
 
 export class Subscriptions {
-  /** @type {Breaker[]} */
-  breakers = [];
-  /** @type {Subscriber[]} */
-  #subscribers = [];
-  /** @type {{store: string, record: Health}[]} */
-  #health = [];
-  /** @type {string | null} */
-  #error = null;
-  #invalidate;
+  /** @type {Loader<{subscribers: Subscriber[], ofStores: {store: string, record: Health}[], breakers: Breaker[]}>} */
+  #listing;
   #ofTail;
   #rows = new Children(bodyOf('subscribers-table'), createSubscriber);
   #healthRows = new Children(bodyOf('health-table'), createHealth);
@@ -52,31 +45,30 @@ export class Subscriptions {
    * @param {() => [string, string][]} ofTail
    */
   constructor(invalidate, ofTail) {
-    this.#invalidate = invalidate;
+    this.#listing = new Loader('subscriptions', (get) => this.#read(get), invalidate);
     this.#ofTail = ofTail;
   }
 
-  async load() {
-    try {
-      const [subscribers, stores, breakers] = await Promise.all(['v1/subscribers', 'v1/subscription_health', 'v1/circuit_breakers'].map(getJson));
-      const health = [];
-      for (const { store } of stores.slice(0, MAX_STORES)) {
-        const { subscriptions } = await getJson(`v1/subscription_health/${encodeURIComponent(store)}`);
-        for (const record of subscriptions) health.push({ store, record });
-      }
-      this.#health = health;
-      this.breakers = breakers;
-      this.#subscribers = withoutPage(subscribers, this.#ofTail()).sort((a, b) => (b.queue_messages ?? -1) - (a.queue_messages ?? -1));
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
+  load() {
+    return this.#listing.load();
+  }
+
+  /** @param {(path: string) => Promise<any>} get */
+  async #read(get) {
+    const [all, stores, breakers] = await Promise.all(['v1/subscribers', 'v1/subscription_health', 'v1/circuit_breakers'].map(get));
+    const ofStores = [];
+    for (const { store } of stores.slice(0, MAX_STORES)) {
+      const { subscriptions } = await get(`v1/subscription_health/${encodeURIComponent(store)}`);
+      for (const record of subscriptions) ofStores.push({ store, record });
     }
-    this.#invalidate();
+    const subscribers = withoutPage(all, this.#ofTail()).sort((a, b) => (b.queue_messages ?? -1) - (a.queue_messages ?? -1));
+    return { subscribers, ofStores, breakers };
   }
 
   /** @param {string | null} viewer */
   show(viewer) {
-    const rows = this.#subscribers.slice(0, MAX_LISTED);
+    const { subscribers = [], ofStores = [], breakers = [] } = this.#listing.data ?? {};
+    const rows = subscribers.slice(0, MAX_LISTED);
     // Several subscriptions of a node may have identical rows, so they are numbered.
     const seen = new Map();
     const keys = new Map(rows.map((row) => {
@@ -86,20 +78,20 @@ export class Subscriptions {
       return [row, `${number} ${text}`];
     }));
     this.#rows.show(rows, (row) => keys.get(row));
-    const guarded = this.#health.map(({ store, record }) => {
+    const guarded = ofStores.map(({ store, record }) => {
       /** @param {Breaker} breaker */
       const guards = ({ guards }) => guards?.store === store && guards?.subscription === record.subscription_name;
-      return { key: `${store} ${record.subscription_name}`, name: `${record.subscription_name} of ${store}`, record, breaker: this.breakers.find(guards) ?? null };
+      return { key: `${store} ${record.subscription_name}`, name: `${record.subscription_name} of ${store}`, record, breaker: breakers.find(guards) ?? null };
     });
-    const free = this.breakers.filter((breaker) => !guarded.some((row) => row.breaker === breaker));
+    const free = breakers.filter((breaker) => !guarded.some((row) => row.breaker === breaker));
     const alone = free.map((breaker) => ({ key: `breaker ${breaker.service}`, name: breaker.service, record: null, breaker }));
     const health = [...guarded, ...alone].slice(0, MAX_LISTED);
     this.#healthRows.show(health, ({ key }) => key);
     setHidden(byId('health-table'), health.length === 0);
-    const unlisted = this.#subscribers.length > MAX_LISTED ? ` ${count(this.#subscribers.length - MAX_LISTED)} more are not listed.` : '';
-    const here = this.#subscribers.filter(isHere).length;
+    const unlisted = subscribers.length > MAX_LISTED ? ` ${count(subscribers.length - MAX_LISTED)} more are not listed.` : '';
+    const here = subscribers.filter(isHere).length;
     const words = `${plural(here, 'subscription')} on ${viewer ?? 'this node'}, without its own and those of this page, and those of its peers.${unlisted}`;
-    setText(byId('subscriptions-note'), this.#error === null ? words : `Cannot load subscriptions: ${this.#error}`);
+    setText(byId('subscriptions-note'), this.#listing.note(words));
   }
 }
 

@@ -1,6 +1,7 @@
 // @ts-check
 // The live tail: incoming messages, newest first. Keeps a limited number and draws only visible rows.
 
+import { linkTo, readAddress } from './address.js';
 import { Children, byId, inputById, make, selectById, setAttribute, setHidden, setText } from './dom.js';
 import { EventStream } from './event_stream.js';
 import { count, exactClock, rate } from './format.js';
@@ -25,6 +26,9 @@ const HIDDEN_MS = 30_000;
 const PREVIEW_CHARACTERS = 240;
 /** Extra rows drawn above and below the visible ones. */
 const SPARE_ROWS = 6;
+
+/** What the tail receives until the user selects something else. */
+const USUAL = { instance: 'usual', pattern: '*' };
 
 /** Topics of the snapshots that this page itself requests from the nodes. */
 const SNAPSHOTS = '$bw:snapshot:';
@@ -118,14 +122,22 @@ export class Tail {
     this.#isWithoutPrivate = false;
     this.#clear();
     this.#listen();
+    this.#writeAddress();
+  }
+
+  /** Puts the selection into the address, without a new entry in the browser's history. */
+  #writeAddress() {
+    if (!this.#isShown) return;
+    const { instance, pattern } = readForm();
+    const isUsual = instance === USUAL.instance && pattern === USUAL.pattern;
+    history.replaceState(null, '', linkTo(readAddress().target, isUsual ? {} : { instance, pattern }));
   }
 
   /** @param {string | null} lastEventId */
   #listen(lastEventId = null) {
-    const chosen = selectById('tail-instance').value;
+    const { instance: chosen, pattern } = readForm();
     const group = { all: ALL, signals: SIGNALS, usual: ['events', ...SIGNALS] }[chosen];
     const instances = group && this.#isWithoutPrivate ? withoutPrivate(group) : (group ?? [chosen]);
-    const pattern = inputById('tail-pattern').value.trim() || '*';
     const query = instances.map((instance) => `pattern=${encodeURIComponent(`${instance}/${pattern}`)}`).join('&');
     this.#patterns = instances.map((instance) => [instance, pattern]);
     const showsSnapshots = pattern.startsWith('$');
@@ -271,11 +283,27 @@ export class Tail {
   }
 
   /**
-   * The tail subscribes only while its page is shown, since all nodes send it their messages.
-   * @param {boolean} isShown
+   * The tail subscribes only while its page is shown, since all nodes send it their messages. An address without a selection, as
+   * that in the header, keeps the previous selection.
+   * @param {import('./address.js').Selection} selection
    */
-  setShown(isShown) {
-    this.#isShown = isShown;
+  open({ instance, pattern }) {
+    const before = readForm();
+    this.#isShown = true;
+    if (instance || pattern) {
+      const select = selectById('tail-instance');
+      const isOffered = [...select.options].some(({ value }) => value === instance);
+      select.value = instance && isOffered ? instance : USUAL.instance;
+      inputById('tail-pattern').value = pattern || USUAL.pattern;
+    }
+    const now = readForm();
+    if (now.instance === before.instance && now.pattern === before.pattern) this.#writeAddress();
+    else this.restart();
+    this.#onVisibility();
+  }
+
+  close() {
+    this.#isShown = false;
     this.#onVisibility();
   }
 
@@ -345,6 +373,8 @@ export class Tail {
   }
 }
 
+const readForm = () => ({ instance: selectById('tail-instance').value, pattern: inputById('tail-pattern').value.trim() || USUAL.pattern });
+
 /** @param {(message: Kept) => void} onOpen */
 function createRow(onOpen) {
   const cells = ['time', 'instance', 'topic', 'event', 'origin', 'payload'].map((name) => make('span', { class: name }));
@@ -364,7 +394,9 @@ function createRow(onOpen) {
       if (shown === message) return;
       shown = message;
       setAttribute(element, 'id', `message-${message.number}`);
-      const texts = [exactClock(message.timestamp), message.instance, message.topic, message.event, message.originating_node, (message.record?.text ?? message.payloadText).slice(0, PREVIEW_CHARACTERS)];
+      const nodes = `${message.originating_node}→${message.reporting_node}`;
+      setAttribute(cells[4], 'title', nodes);
+      const texts = [exactClock(message.timestamp), message.instance, message.topic, message.event, nodes, (message.record?.text ?? message.payloadText).slice(0, PREVIEW_CHARACTERS)];
       for (const [index, text] of texts.entries()) setText(cells[index], text);
     },
   };

@@ -1,20 +1,19 @@
 // @ts-check
 // What is wrong: the problems at the top of the overview, and their number in the header and the title of every page.
 
+import { hostsOf } from './actions.js';
+import { connection, isConnected } from './connection.js';
 import { Children, byId, forPeople, make, setAttribute, setHidden, setText, setWords } from './dom.js';
 import { findings, linkOf, sentence, worstOf } from './findings.js';
 import { clock, count, duration, plural } from './format.js';
-import { messageOf, request } from './node.js';
+import { Loader } from './loader.js';
 
 /**
  * @import {Finding, Problem} from './findings.js'
  * @import {Alert} from './alerts.js'
- * @typedef {{state: import('./event_stream.js').State | 'connecting', since: number, words: string}} Connection
  * @typedef {{finding: Finding, since: string, alerts: Alert[]}} Row
  */
 
-/** The node waits some seconds for other nodes that do not answer. */
-const TIMEOUT_MS = 20_000;
 /** A problem that is seen this soon after opening the page may be much older. */
 const OPENING_MS = 5000;
 
@@ -27,14 +26,8 @@ export class Verdict {
    * @type {Finding[]}
    */
   problems = [];
-  /**
-   * The last answer of `v1/problems`.
-   * @type {{problems: Problem[], members: {up: number, all: number}} | null}
-   */
-  judgement = null;
-  /** @type {string | null} */
-  #error = null;
-  #isLoading = false;
+  /** @type {Loader<{problems: Problem[], members: {up: number, all: number}}>} */
+  #judgement;
   #started = Date.now();
   /**
    * When each finding first appeared, by its id.
@@ -42,7 +35,6 @@ export class Verdict {
    */
   #firstSeen = new Map();
   #rows;
-  #invalidate;
 
   /**
    * @param {import('./actions.js').Actions} actions
@@ -50,26 +42,24 @@ export class Verdict {
    */
   constructor(actions, invalidate) {
     this.#rows = new Children(byId('findings'), () => createFinding(actions));
-    this.#invalidate = invalidate;
+    this.#judgement = new Loader('the problems of the mesh', 'v1/problems', invalidate);
   }
 
-  async load() {
-    if (this.#isLoading) return;
-    this.#isLoading = true;
-    try {
-      this.judgement = await (await request('v1/problems', { signal: AbortSignal.timeout(TIMEOUT_MS) })).json();
-      this.#error = null;
-    } catch (err) {
-      this.#error = messageOf(err);
-    }
-    this.#isLoading = false;
-    this.#invalidate();
+  load() {
+    return this.#judgement.load();
   }
 
-  /** @param {{connection: Connection, viewer: string | null, alerts: Alert[], deadLetters: Map<string, number>}} known */
-  show({ connection, viewer, alerts, deadLetters }) {
-    const { judgement } = this;
-    const all = [...this.#ofPage(connection, viewer ?? 'the node'), ...findings(judgement?.problems ?? [], deadLetters)];
+  /** How many members are up; null while that is not known. */
+  get members() {
+    const isCurrent = isConnected() && this.#judgement.error === null;
+    return isCurrent ? this.#judgement.data?.members ?? null : null;
+  }
+
+  /** @param {{viewer: string | null, alerts: Alert[], deadLetters: Map<string, number>}} known */
+  show({ viewer, alerts, deadLetters }) {
+    const { members } = this;
+    const judgement = this.#judgement.data;
+    const all = [...this.#ofPage(viewer ?? 'the node'), ...findings(judgement?.problems ?? [], deadLetters)];
     this.problems = all.filter(({ level }) => level !== 'note');
     this.#firstSeen = new Map(all.map(({ id }) => [id, this.#firstSeen.get(id) ?? Date.now()]));
     const byAlertId = new Map(alerts.map((alert) => [alert.alert_id, alert]));
@@ -78,25 +68,26 @@ export class Verdict {
     const wrong = this.problems.reduce((sum, finding) => sum + (finding.causes.length || 1), 0);
     setText(byId('verdict-words'), wrong > 0 ? plural(wrong, 'problem') : judgement ? 'All is well' : 'Waiting for data…');
     setAttribute(byId('verdict'), 'data-level', worstOf(all) ?? (judgement ? 'good' : 'none'));
-    setText(byId('hosts-up'), judgement ? `${count(judgement.members.up)} of ${count(judgement.members.all)}` : '–');
+    setText(byId('hosts-up'), members ? `${count(members.up)} of ${count(members.all)}` : '–');
     setText(byId('tally-problems'), count(wrong));
     setHidden(byId('tally-problems'), wrong === 0);
     const title = `${wrong > 0 ? `(${wrong}) ` : ''}${viewer ? `${viewer} – ` : ''}Bellwether`;
     if (document.title !== title) document.title = title;
-    showConnection(connection, viewer ?? 'the node');
+    showConnection(viewer ?? 'the node');
   }
 
   /**
    * What keeps this page from knowing the problems.
-   * @param {Connection} connection
    * @param {string} viewer
    * @returns {Finding[]}
    */
-  #ofPage({ state, since, words }, viewer) {
+  #ofPage(viewer) {
+    const { state, since, words } = connection;
+    const { error } = this.#judgement;
     const finding = { id: state, level: 'bad', since, note: '', link: '#overview', nodes: [], causes: [] };
     if (state === 'refused') return [{ ...finding, words: `${viewer} refused the request: ${words}` }];
     if (state === 'lost') return [{ ...finding, words: words || `This page has lost its connection to ${viewer} and is reconnecting. Its data is out of date.` }];
-    return this.#error === null ? [] : [{ ...finding, level: 'warn', since: null, words: `Cannot load the problems of the mesh: ${this.#error}` }];
+    return error === null ? [] : [{ ...finding, level: 'warn', since: null, words: `Cannot load the problems of the mesh: ${error}` }];
   }
 
   /** @param {Finding} finding */
@@ -107,11 +98,9 @@ export class Verdict {
   }
 }
 
-/**
- * @param {Connection} connection
- * @param {string} viewer
- */
-function showConnection({ state, since }, viewer) {
+/** @param {string} viewer */
+function showConnection(viewer) {
+  const { state, since } = connection;
   setText(byId('connection'), { connecting: 'connecting…', open: `connected to ${viewer}`, lost: `lost ${viewer} at ${clock(since)}`, refused: 'refused' }[state]);
   setAttribute(byId('connection'), 'data-state', state);
   setAttribute(document.documentElement, 'data-stale', state !== 'open');
@@ -136,7 +125,8 @@ function createFinding(actions) {
       setWords(note, finding.note);
       const following = finding.causes.flatMap((cause) => cause.slice(1));
       // The alert of a service has one key for all hosts. Silencing a dead host must not silence its services on living hosts.
-      buttons.update(alerts, following.some(({ kind }) => kind === 'service_health_failure' || kind === 'service_degraded'));
+      const hasServices = following.some(({ kind }) => kind === 'service_health_failure' || kind === 'service_degraded');
+      buttons.update(alerts, hasServices ? [...new Set(alerts.flatMap(hostsOf))] : []);
       setHidden(details, following.length === 0);
       setWords(summary, `Part of this problem: ${following[0]?.words}${following.length > 1 ? ` (and ${count(following.length - 1)} more)` : ''}`);
       partRows.show(following, (problem) => `${problem.key} ${problem.words} ${problem.remedy} ${problem.alert_id}`);
