@@ -110,6 +110,7 @@ pub(crate) struct Changes {
     done: BTreeMap<Epoch, Ranges>,
     delivered: RingMap<Place, Delivered>,
     again: Vec<Place>,
+    sent_again: Vec<Place>,
     dead: BTreeMap<u64, bool>,
     letters: BTreeMap<Place, bool>,
     ends: Vec<(u64, JobEnd)>,
@@ -132,6 +133,9 @@ impl Changes {
 
     pub(crate) fn on_done(&mut self, epoch: Epoch, first: u64, last: u64) {
         self.done.entry(epoch).or_default().insert(first, last);
+        // `Again` records are written after the `Done` records, so they would open a finished letter once more.
+        self.again
+            .retain(|place| place.epoch != epoch || !(first..=last).contains(&place.seq));
         if first == last {
             self.delivered.remove(&Place { epoch, seq: first });
         }
@@ -144,6 +148,7 @@ impl Changes {
 
     pub(crate) fn on_again(&mut self, place: Place) {
         self.again.push(place);
+        self.sent_again.push(place);
         self.check_size();
     }
 
@@ -168,7 +173,8 @@ impl Changes {
 
     /// Number of changes that are not in ranges.
     fn len(&self) -> usize {
-        let listed = self.delivered.len() + self.again.len() + self.dead.len() + self.letters.len() + self.ends.len();
+        let listed =
+            self.delivered.len() + self.sent_again.len() + self.dead.len() + self.letters.len() + self.ends.len();
         listed + usize::from(self.finished_last.is_some())
     }
 
@@ -196,11 +202,10 @@ impl Changes {
         let ends = changes.ends.into_iter().map(|(number, end)| Record::Ended(number, end));
         let first = dead
             .chain(letters)
-            .chain(changes.again.iter().copied().map(Record::SentAgain))
+            .chain(changes.sent_again.into_iter().map(Record::SentAgain))
             .chain(ends)
             .chain(changes.finished_last.map(Record::FinishedLast));
-        let again = changes.again.iter().copied();
-        (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, again)).collect())
+        (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, changes.again)).collect())
     }
 }
 
