@@ -44,6 +44,7 @@ fn the_example_states_the_defaults() {
     (check.grace_ms, check.headers, check.headers_file, check.expect_status) = (None, None, None, None);
     (check.expect_text, check.tls_ca_file, check.tls_server_name) = (None, None, None);
     check.degraded_is_unhealthy = None;
+    check.port = None;
     let webhook = &mut layer.endpoints.as_mut().unwrap()[0];
     (webhook.from, webhook.to) = (None, None);
     let example = Config::resolve(layer).unwrap();
