@@ -57,7 +57,7 @@ layer! {
     /// degraded. Default: see `http` and `command`.
     degraded_is_unhealthy: bool = true => options.degraded_is_unhealthy {};
 
-    /// The port at which other hosts reach the service, for `bellwether services --backends`.
+    /// The port at which other hosts reach the service, 1 to 65535, for `bellwether services --backends`.
     /// Default: that of `http` or `tcp`, if they name this host.
     port: u64 = 8080 => port { range: within(1, 65_535, "as a port"), };
 
