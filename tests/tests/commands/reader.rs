@@ -2,6 +2,7 @@
 //!
 //! - `sh`: a command line of only [`PROGRAMS`] runs, and must succeed. A comment that begins with a quotation is the
 //!   output that it prints. In all other lines, and in code within the text, the arguments of `bellwether` are parsed.
+//!   So are those in a script, which begins with `set -e`: its lines depend on each other, so another test runs it whole.
 //! - `json`, `text`: the output of a command before it in the same section. An error there means that it fails.
 //! - `toml`: a configuration file, or the dependencies of a program.
 //! - The frames that the table of a WebSocket's client lists are sent.
@@ -146,6 +147,7 @@ impl<'a> Reader<'a> {
     /// Tries the commands of a block. Returns the output of each.
     async fn try_all(&mut self, name: &str, block: &Block, fails: bool) -> Vec<String> {
         let mut printed = Vec::new();
+        let is_script = block.code.starts_with("set -e\n");
         for example in block.examples() {
             let at = format!("{name}:{}: {}", example.line, example.command);
             let mut command = example.command.clone();
@@ -163,7 +165,7 @@ impl<'a> Reader<'a> {
                 self.node.url()
             };
             let command = self.localise(&command);
-            if !self.can_run(&command) {
+            if is_script || !self.can_run(&command) {
                 self.parse(&at, &example.command).await;
                 self.parse(&at, &example.comment).await;
                 continue;

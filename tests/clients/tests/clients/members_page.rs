@@ -255,10 +255,11 @@ async fn a_program_is_listed_with_its_port_while_it_runs() {
     );
 }
 
-/// The shell block of the page that has this text.
+/// The shell block of the page that has this text, for the host on which it runs.
 fn printed(text: &str) -> String {
     let mut blocks = PAGE.split("```").filter_map(|block| block.strip_prefix("sh\n"));
-    blocks.find(|code| code.contains(text)).expect(text).to_owned()
+    let block = blocks.find(|code| code.contains(text)).expect(text);
+    block.replace("ssh db1 ", "")
 }
 
 /// The command of the page's unit that has this text.
