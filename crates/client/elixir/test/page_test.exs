@@ -69,15 +69,15 @@ defmodule Bellwether.PageTest do
     Bellwether.Test.Host.run(host, "spawn(fn -> Code.eval_string(source) end); :ok", source: report)
 
     # Other languages read the reports.
-    published = fn instance, text ->
-      read = fn -> command(node, ~w(tail #{instance} --since 1h --until now --format json)) end
+    published = fn instance, text, code ->
+      read = fn -> command(node, ~w(tail #{instance} --since 1h --until now --format json), code) end
       eventually(fn -> read.() =~ text end, read)
     end
 
-    published.("logging", ~s("message":"the shop is open"))
-    published.("alerts", "the bank is slow")
-    published.("health", ~s("interval_ms":5000))
-    published.("metrics", "open_orders")
+    published.("logging", ~s("message":"the shop is open"), 0)
+    published.("alerts", "the bank is slow", 0)
+    published.("health", ~s("interval_ms":5000), 0)
+    published.("metrics", "open_orders", 0)
 
     node |> stop("KILL") |> start()
 
@@ -85,8 +85,8 @@ defmodule Bellwether.PageTest do
         do: command(node, ~w(pub events signups:new --event signed_up) ++ [payload])
 
     eventually(fn -> output.() =~ ~s(received %{user: "eve"}) end, output)
-    # Metrics are only in memory, so this is a new report.
-    published.("metrics", "open_orders")
+    # Metrics are only in memory, so this is a new report, and the period is incomplete.
+    published.("metrics", "open_orders", 1)
   end
 
   defp run(["elixir", "config " <> _ = source], env, _node) do

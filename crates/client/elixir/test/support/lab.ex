@@ -132,10 +132,10 @@ defmodule Bellwether.Test.Lab do
     "http://#{address}"
   end
 
-  @doc "Runs a command of the program at a node, and returns its output."
-  @spec command(t(), [String.t()]) :: String.t()
-  def command(node, arguments) do
-    assert {output, 0} =
+  @doc "Runs a command of the program at a node, checks its exit code, and returns its output."
+  @spec command(t(), [String.t()], non_neg_integer()) :: String.t()
+  def command(node, arguments, code \\ 0) do
+    assert {output, ^code} =
              System.cmd("bellwether", arguments, env: [{"BELLWETHER_NODE", node.url}, {"SECRET_KEY_BASE", secret()}])
 
     output
