@@ -35,12 +35,9 @@ const ID_BYTES: usize = 4096;
 list_routes! {
     /// The dead letters of a work group
     /// ?last 1..1000 - maximum number; default: 100
-    /// 200 DeadLetter[] - the last ones that the nodes still have, oldest first; their headers describe them. The header
+    /// 200 Message[] - the last ones that the nodes still have, oldest first; their headers describe them. The header
     ///   `Bellwether-Incomplete: true` of the response means that some are missing: a node has not answered in time, or
-    ///   there are too many. `sent_again` is null if the node that has published the letter has not told
-    /// DeadLetter = {sent_again: boolean|null, id: text (events/a/1767225600000/1), instance: Instance, topic event
-    ///   originating_node reporting_node content_type reply_to? payload_base64?: text, correlation_id causation_id: text|null,
-    ///   timestamp: time, schema_version: count, signed: boolean, headers?: Headers, payload?: any}
+    ///   there are too many. Each has `sent_again`, which is null if the node that has published the letter has not told
     GET "/v1/groups/{group}/dead" dead_letters = list, is building(4), with GROUP_NAME,
         errors BadField UnknownGroup LimitExceeded Stopping;
 

@@ -72,7 +72,8 @@ list_routes! {
     /// 200 text/event-stream text - server-sent events
     /// Message = {id: text (events/a/1767225600000/1), instance: Instance, topic event originating_node reporting_node
     ///   content_type reply_to? payload_base64?: text, correlation_id causation_id: text|null, timestamp: time,
-    ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any, record?: LogRecord}
+    ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any, record?: LogRecord,
+    ///   sent_again?: boolean|null}
     /// LogRecord = {text: text, level: Severity|null, program: text|null, time?: time, matched?: text,
     ///   continues?: boolean}
     GET "/v1/subscribe" subscribe = subscribe, is staying searching for_users,
