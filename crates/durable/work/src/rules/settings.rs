@@ -189,18 +189,22 @@ impl GroupSettings {
 
     /// The time for an answer to this delivery, counted from 1.
     pub(crate) fn ack_wait_of(&self, delivery: u32) -> Duration {
-        let Some(later) = delivery.checked_sub(2) else {
+        if delivery < 2 {
             return self.ack_wait;
-        };
-        let wait = self.later_ack_waits.get(later as usize).or(self.later_ack_waits.last());
-        wait.copied().unwrap_or(self.ack_wait)
+        }
+        Self::after_deliveries(&self.later_ack_waits, delivery - 1).unwrap_or(self.ack_wait)
     }
 
     /// The pause before the next delivery of a job that was handed out this many times.
     pub(crate) fn retry_delay(&self, deliveries: u32) -> Duration {
+        Self::after_deliveries(&self.retry_delays, deliveries).unwrap_or_default()
+    }
+
+    /// The one of these times that applies after this many deliveries. The last one repeats.
+    #[doc(hidden)]
+    pub fn after_deliveries<T: Copy>(times: &[T], deliveries: u32) -> Option<T> {
         let nth = deliveries.saturating_sub(1) as usize;
-        let delay = self.retry_delays.get(nth).or(self.retry_delays.last());
-        delay.copied().unwrap_or_default()
+        times.get(nth).or(times.last()).copied()
     }
 }
 

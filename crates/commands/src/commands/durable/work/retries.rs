@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::work::GroupName;
+use bellwether::work::{GroupName, GroupSettings};
 use bellwether_client::{Client, Path};
 use serde::Deserialize;
 use tokio::sync::OnceCell;
@@ -64,8 +64,7 @@ impl RetrySettings {
 }
 
 fn delay_after(delays_ms: &[u64], delivery: u32) -> Option<Duration> {
-    let nth = delays_ms.get(delivery.saturating_sub(1) as usize);
-    nth.or(delays_ms.last()).copied().map(Duration::from_millis)
+    GroupSettings::after_deliveries(delays_ms, delivery).map(Duration::from_millis)
 }
 
 #[cfg(test)]
