@@ -1,11 +1,13 @@
 //! What all watchers share: a watch that outlives its node, and the command of `--command`, which is kept in step with what they watch.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::process::Stdio;
 use std::time::Duration;
 
 use bellwether_client::{ListWatch, Loss};
 use futures_util::FutureExt;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::process::Command;
 use tokio::sync::Notify;
@@ -28,6 +30,37 @@ pub(crate) async fn next_list<L: DeserializeOwned>(lists: &mut ListWatch<L>) -> 
             Err(loss) => print_stderr(format_args!("{loss}; trying until it is back")),
         }
     }
+}
+
+/// The newest list that the node has vouched for. It is the input of the command.
+pub(crate) struct TrustedList<'a, T> {
+    list: &'a RefCell<Option<Vec<T>>>,
+    changes: &'a Notify,
+}
+
+impl<T: PartialEq> TrustedList<'_, T> {
+    /// Returns whether it is the first list, or differs from the previous one. Only then does the command run.
+    pub(crate) fn replace(&self, list: Vec<T>) -> bool {
+        let is_new = self.list.borrow().as_ref() != Some(&list);
+        if is_new {
+            self.list.replace(Some(list));
+            self.changes.notify_one();
+        }
+        is_new
+    }
+}
+
+/// Like [`with_command`], for a watch whose items have the whole list.
+pub(crate) async fn with_list_command<T: Serialize>(
+    command: Option<&str>,
+    follow: impl AsyncFnOnce(TrustedList<'_, T>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let list = &RefCell::new(None);
+    let input = async || Ok(serde_json::to_string(&*list.borrow())?);
+    with_command(command, input, async |changes| {
+        follow(TrustedList { list, changes }).await
+    })
+    .await
 }
 
 /// Runs `follow`, and beside it the `command`, if there is one. `follow` notifies when it has a first or another state that the node vouches

@@ -1,7 +1,5 @@
 //! `bellwether members --watch`: prints the changes of the members, and runs a command after them.
 
-use std::cell::RefCell;
-
 use bellwether_client::ListWatch;
 use bellwether_message::Hosts;
 use bellwether_message::views::member_list::{Follower, MemberList, WatchedMember};
@@ -9,7 +7,7 @@ use bellwether_message::views::member_list::{Follower, MemberList, WatchedMember
 use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
 use crate::service_list::{tags_text, warn_of_unmatched};
-use crate::watcher::{next_list, with_command};
+use crate::watcher::{TrustedList, next_list, with_list_command};
 
 /// Runs until the node refuses the watch, or standard output is closed.
 pub(super) async fn run(
@@ -18,24 +16,14 @@ pub(super) async fn run(
     format: Format,
     command: Option<&str>,
 ) -> Result<(), Failure> {
-    let trusted = RefCell::new(Vec::new());
-    let input = async || Ok(serde_json::to_string(&*trusted.borrow())?);
-    with_command(command, input, async |changes| {
-        follow(lists, hosts, format, |members| {
-            trusted.replace(members);
-            changes.notify_one();
-        })
-        .await
-    })
-    .await
+    with_list_command(command, async |trusted| follow(lists, hosts, format, trusted).await).await
 }
 
-/// Calls `on_trusted` with each new list that the node vouches for.
 async fn follow(
     mut lists: ListWatch<MemberList>,
     hosts: &Hosts,
     format: Format,
-    on_trusted: impl Fn(Vec<WatchedMember>),
+    trusted: TrustedList<'_, WatchedMember>,
 ) -> Result<(), Failure> {
     print_stderr("watching the members");
     let mut follower = Follower::default();
@@ -53,8 +41,8 @@ async fn follow(
             Format::Json => output::print_json(&list)?,
             Format::Text => output::write(lines(&list, before.as_deref(), was_cut_off))?,
         }
-        if follower.trusted != before {
-            on_trusted(list.members);
+        if !list.cut_off {
+            trusted.replace(list.members);
         }
     }
 }

@@ -1,7 +1,5 @@
 //! `bellwether services --backends`: where services can be reached.
 
-use std::cell::RefCell;
-
 use bellwether_client::Client;
 use bellwether_message::Timestamp;
 use bellwether_message::views::backends::{Backend, BackendFollower, BackendList};
@@ -13,7 +11,7 @@ use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output::{self, Format};
 use crate::service_list::tags_text;
 use crate::table::Columns;
-use crate::watcher::{next_list, with_command};
+use crate::watcher::{next_list, with_list_command};
 
 const COLUMNS: Columns = Columns("SERVICE NODE ADDRESS STATE TAGS");
 const CUT_OFF: &str = "the node is cut off, or does not know its mesh yet";
@@ -36,9 +34,7 @@ impl Services {
         let mut lists = client
             .watch_list(&self.selecting("/v1/watch/backends", "services"))
             .await?;
-        let trusted: RefCell<Option<Vec<Backend>>> = RefCell::default();
-        let input = async || Ok(serde_json::to_string(&*trusted.borrow())?);
-        with_command(self.command.as_deref(), input, async |changes| {
+        with_list_command::<Backend>(self.command.as_deref(), async |trusted| {
             print_stderr("watching; the list is printed again whenever it changes");
             let mut follower = BackendFollower::default();
             loop {
@@ -46,10 +42,9 @@ impl Services {
                     continue;
                 };
                 self.print_change(&list)?;
-                if !list.cut_off && trusted.borrow().as_ref() != Some(&list.backends) {
-                    print_warnings(list.backends.is_empty().then(|| NONE_LISTED.to_owned()));
-                    trusted.replace(Some(list.backends));
-                    changes.notify_one();
+                let is_empty = list.backends.is_empty();
+                if !list.cut_off && trusted.replace(list.backends) {
+                    print_warnings(is_empty.then(|| NONE_LISTED.to_owned()));
                 }
             }
         })
