@@ -71,6 +71,8 @@ pub struct KeyFailure {
     pub cause: Box<dyn std::error::Error + Send + Sync>,
     /// Whether a later attempt may work, as after a restart or a failover.
     pub may_heal: bool,
+    /// Whether a write may have had its effect nevertheless.
+    pub is_uncertain: bool,
 }
 
 /// A subscription as a bus asks for it.

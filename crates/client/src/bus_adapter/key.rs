@@ -34,6 +34,7 @@ fn failure(err: PublishError) -> KeyFailure {
         may_heal: err
             .call()
             .is_some_and(|call| call.may_heal() || call.is_done().is_none()),
+        is_uncertain: matches!(err, PublishError::Ambiguous { .. }),
         cause: err.into(),
     }
 }

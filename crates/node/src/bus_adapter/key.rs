@@ -43,6 +43,15 @@ fn if_met<T>(changed: Result<T, KeyError>) -> Result<Option<T>, KeyFailure> {
 }
 
 fn failure(err: KeyError) -> KeyFailure {
+    let is_uncertain = matches!(
+        err,
+        KeyError::Append(
+            AppendError::UnknownOutcome
+                | AppendError::HomeLost { .. }
+                | AppendError::TooFewCopies(_)
+                | AppendError::NotStored(_)
+        )
+    );
     let may_heal = match &err {
         KeyError::Stream(err) | KeyError::Append(AppendError::Stream(err)) => matches!(
             err,
@@ -51,15 +60,11 @@ fn failure(err: KeyError) -> KeyFailure {
                 | StreamError::CopiesAway { .. }
                 | StreamError::NoMajority(_)
         ),
-        KeyError::Append(err) => matches!(
-            err,
-            AppendError::UnknownOutcome
-                | AppendError::HomeLost { .. }
-                | AppendError::TooFewCopies(_)
-                | AppendError::NotStored(_)
-        ),
-        _ => false,
+        _ => is_uncertain,
     };
-    let cause = err.into();
-    KeyFailure { cause, may_heal }
+    KeyFailure {
+        cause: err.into(),
+        may_heal,
+        is_uncertain,
+    }
 }

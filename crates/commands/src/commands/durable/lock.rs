@@ -159,12 +159,15 @@ impl Lock {
                     // The caller expects this, and cron mails all output.
                     return end_with(code).map(|()| false);
                 }
-                Err(KeyFailure { cause, may_heal }) => {
-                    let err = cause.downcast_ref::<PublishError>();
+                Err(KeyFailure {
+                    cause,
+                    may_heal,
+                    is_uncertain,
+                }) => {
                     // If the write has had its effect, the other hosts leave the command to this host.
-                    may_have_taken |= matches!(err, Some(PublishError::Ambiguous { .. }));
+                    may_have_taken |= is_uncertain;
                     let goes_on = waits || (may_have_taken && began.elapsed() < 2 * Contender::ANSWER_WITHIN);
-                    match err.and_then(PublishError::call) {
+                    match cause.downcast_ref().and_then(PublishError::call) {
                         Some(call) if goes_on && may_heal => call.to_string(),
                         call => {
                             if call.is_some_and(needs_operator) {
