@@ -10,7 +10,6 @@ use bellwether::look_alike_warning;
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched};
 use bellwether::streams::APPENDED_AS;
-use bellwether::work::GroupSettings;
 use bellwether::{Confirm, Draft, Instance, MessageId, Node, Timestamp, Topic};
 use bellwether_access::{Caller, Session};
 use serde_json::value::RawValue;
@@ -188,13 +187,9 @@ impl Publication {
     /// Whether a subscription, a stream or a work group is known to take the message.
     fn has_receiver(&self, node: &Node) -> bool {
         let topic = canonical_topic(self.instance, &self.draft.topic);
-        let is_job_of = |group: &GroupSettings| {
-            let takes_topic = group.patterns.iter().any(|pattern| pattern.receives(topic.as_str()));
-            group.stream.is_none() && group.instance == self.instance && takes_topic
-        };
         node.internals().has_responder(self.instance, &topic)
             || node.streams().stream_of(self.instance, &topic).is_some()
-            || node.groups().values().any(is_job_of)
+            || node.internals().has_work_group(self.instance, &topic)
     }
 
     async fn publish_searched(

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
-use bellwether_message::{Envelope, MessageId, NodeId, Place, Timestamp};
+use bellwether_message::{Envelope, Instance, MessageId, NodeId, Place, Timestamp, Topic};
 use bellwether_processes::Inboxes;
 use bellwether_streams::{NodeStreams, StreamName};
 use bellwether_work::Messages;
@@ -164,6 +164,11 @@ impl Node {
 }
 
 impl Internals<'_> {
+    /// Whether a work group without a stream takes the messages on this topic.
+    pub fn has_work_group(self, instance: Instance, topic: &Topic) -> bool {
+        self.node.groups_state().takes(instance, topic.as_str())
+    }
+
     /// The places of the newest dead letters of a group that were sent again, by the node that has published them. A node
     /// that has not answered is missing.
     pub async fn dead_letters_sent_again(self, group: &GroupName) -> BTreeMap<NodeId, BTreeSet<Place>> {

@@ -16,7 +16,7 @@ use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Mesh, Supervisor, WorkStream};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Envelope, Timestamp};
+use bellwether_message::{Envelope, Instance, Timestamp};
 use bellwether_store::spool::SpoolWriter;
 use bellwether_store::states::StateFolder;
 use bellwether_streams::{NodeStreams, StreamId};
@@ -236,6 +236,14 @@ impl Groups {
         let groups = table.definitions.groups();
         let groups = groups.filter_map(|(group, settings)| Some((group.name.clone(), self.complete(settings)?)));
         groups.collect()
+    }
+
+    /// Whether a group without a stream takes the messages on this topic.
+    pub fn takes(&self, instance: Instance, topic: &str) -> bool {
+        let takes_topic = |group: &GroupSettings| group.patterns.iter().any(|pattern| pattern.receives(topic));
+        let table = self.lock();
+        let mut groups = table.definitions.groups();
+        groups.any(|(_, group)| group.stream.is_none() && group.instance == instance && takes_topic(group))
     }
 
     /// The settings as others see them: a group without patterns of its own has those of its stream. `None` if there is
