@@ -98,7 +98,7 @@ impl NodeStreams {
     fn obstacle(&self, stream: &Definition, able: usize, copies: usize) -> Option<String> {
         let (own, home, running) = (self.node.own(), &stream.home, self.node.running());
         if able == 0 {
-            Some("no other running node can take it: add a node".to_owned())
+            Some("this node reaches no other that can take it: start one, mend the network, or add a node".to_owned())
         } else if able <= copies {
             let lower = info(stream)?.examined().change_copies(&(able - 1).to_string());
             Some(format!(
