@@ -34,6 +34,8 @@ const COPIES: &str = "copies";
 pub const ALERTS: &str = "alerts.json";
 /// File in the data directory with a [list](crate::read_records) of the services that report through a node.
 pub const SERVICES: &str = "services.json";
+/// File in the data directory with a [list](crate::read_records) of the log filters that a node knows.
+pub const LOG_FILTERS: &str = "log-filters.json";
 /// File in the data directory with the last epoch, as a decimal number and a line feed.
 pub const EPOCH: &str = "epoch";
 /// File in the data directory with the latest epochs, one on each line.
@@ -247,6 +249,7 @@ fn check_once(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<UnreadFile>> {
     let files = [
         (ALERTS, "alerts", alerts_problem as fn(&[u8]) -> Option<String>),
         (SERVICES, "the health of services", services_problem),
+        (LOG_FILTERS, "log filters", log_filters_problem),
         (EPOCH, "the last epoch", epoch_problem),
     ];
     for (name, holds, problem) in files {
@@ -257,7 +260,7 @@ fn check_once(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<UnreadFile>> {
             found.push(UnreadFile { file, holds, problem });
         }
     }
-    for (name, holds) in [(ALERTS, "alerts"), (SERVICES, "the health of services")] {
+    for (name, holds, _) in files {
         let file = data_dir.join(format!("{name}{UNREAD}"));
         if disk.exists(&file)? {
             let problem = "replaced, but not read completely".to_owned();
@@ -278,8 +281,15 @@ fn alerts_problem(content: &[u8]) -> Option<String> {
 }
 
 fn services_problem(content: &[u8]) -> Option<String> {
-    let is_damaged = read_records(content).is_none_or(|(_, damaged)| damaged > 0);
-    is_damaged.then(|| "damaged: some services are only known from their next report".to_owned())
+    has_damaged_records(content).then(|| "damaged: some services are only known from their next report".to_owned())
+}
+
+fn log_filters_problem(content: &[u8]) -> Option<String> {
+    has_damaged_records(content).then(|| "damaged: some log filters are only known if another node has them".to_owned())
+}
+
+fn has_damaged_records(content: &[u8]) -> bool {
+    read_records(content).is_none_or(|(_, damaged)| damaged > 0)
 }
 
 fn epoch_problem(content: &[u8]) -> Option<String> {
@@ -322,6 +332,8 @@ mod tests {
         fs::write(&files[1].0, "17\n").unwrap();
         files.push((path.join(SERVICES), "the health of services"));
         fs::write(&files[2].0, write_records([r#"{"service":{}}"#])).unwrap();
+        files.push((path.join(LOG_FILTERS), "log filters"));
+        fs::write(&files[3].0, write_records([r#"{"id":"quiet"}"#])).unwrap();
         for folder in folders {
             let (mut journal, _) = Journal::open(Arc::new(OsDisk), folder.clone(), "x", |_| Some(())).unwrap();
             journal.rewrite(["record"]).unwrap();

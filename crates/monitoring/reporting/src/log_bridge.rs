@@ -5,6 +5,7 @@ mod attached;
 mod bounded_text;
 mod entries;
 mod fields;
+mod filters_file;
 mod head;
 mod layer;
 mod min_level_filter;
@@ -29,6 +30,7 @@ pub use crate::rules::log_filter::{LogRule, LogRuleError, RuleAction, RuleBy};
 
 use self::attached::Attached;
 pub(crate) use self::entries::{LogsState, run as filter_entries};
+pub(crate) use self::filters_file::{restore as restore_filters, write as write_filters};
 use self::layer::Recorder;
 pub(crate) use self::published_filters::{LOG_FILTERS, check as check_filter};
 use self::publisher::Attachment;
@@ -88,7 +90,7 @@ use crate::integration::Outcome;
 ///   [`LogFilter`](bellwether_catalogue::families::logging::LogFilter), which then applies to the bridges of all nodes,
 ///   and to the log entries that programs publish there without one:
 ///   `node.publish_typed(&LogFilter::new("module", "shop::cart", "exclude"), None)`. The integration must be enabled.
-///   Nodes that start later apply the filter too, as long as one that knows it is running. A filter replaces an equal
+///   Nodes store the filter, and those that start later apply it too. A filter replaces an equal
 ///   one with another id. One with `enabled` set to false removes the filter with its `filter_id`, or else an equal
 ///   one. For a `rate_limit`, `per_second` in the metadata gives the rate.
 /// - Records over the [rate limit](LogBridgeSettings::per_second), and the newest records while the buffer is full:

@@ -109,6 +109,7 @@ impl ReportingNode {
         services::restore(&state.services);
         let (alerts, services) = (keep_alerts(state.clone()), services::run(state.services.clone()));
         supervisor.spawn_forever("keep alerts and services", both(alerts, services));
+        log_bridge::restore_filters(&state.logs);
         supervisor.spawn_forever("filter log entries", log_bridge::filter_entries(state.logs.clone()));
         Self { state }
     }
@@ -168,6 +169,7 @@ impl ReportingNode {
     /// Writes what has to survive a restart and is not on disk yet. Call it after the node's tasks have ended.
     pub async fn close(node: &Self) {
         services::write_last(&node.state.services).await;
+        log_bridge::write_filters(&node.state.logs).await;
         node.state.metrics.state.close().await;
         node.state.alerts.uses.close().await;
     }

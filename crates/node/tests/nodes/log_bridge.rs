@@ -138,6 +138,31 @@ async fn a_later_node_applies_the_filters_of_a_node_that_is_gone_and_no_link_ope
 }
 
 #[tokio::test]
+async fn filters_and_their_removal_outlast_a_stop_of_all_nodes() {
+    let (lab, a, b) = pair().await;
+    let (_logs, bridge) = program(|_| {});
+    bridge.attach(&a).unwrap();
+    let filter = |id: &str| LogFilter::new("module", id, "exclude").filter_id(id);
+    let ids = |bridge: &LogBridge| Vec::from_iter(bridge.filters().into_iter().map(|rule| rule.id));
+    for id in ["kept", "removed"] {
+        b.publish_typed(&filter(id), None).unwrap();
+    }
+    until("both are there", || ids(&bridge) == ["kept", "removed"]).await;
+    b.shutdown().await;
+    a.publish_typed(&filter("removed").enabled(false), None).unwrap();
+    a.shutdown().await;
+
+    let b = lab.start("b", &[]).await;
+    b.integration().enable();
+    let (_logs, bridge) = program(|_| {});
+    bridge.attach(&b).unwrap();
+    until("b has its filters", || ids(&bridge) == ["kept", "removed"]).await;
+    let a = lab.start("a", &[&b]).await;
+    a.integration().enable();
+    until("b learns of the removal", || ids(&bridge) == ["kept"]).await;
+}
+
+#[tokio::test]
 async fn an_invalid_filter_is_ignored_and_the_next_one_applied() {
     let (_lab, a, b) = pair().await;
     let (_logs, bridge) = program(|_| {});

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::admission::Admission;
+use super::filters_file::{self, FiltersFile};
 use super::published_filters::{self, PublishedFilters};
 use super::publisher::summary;
 use super::settings::LogBridgeSettings;
@@ -29,6 +30,7 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct LogsState {
     pub(crate) published_filters: PublishedFilters,
+    pub(super) filters_file: FiltersFile,
     /// Filters and counts the entries of programs.
     admission: Mutex<Admission>,
     started: Instant,
@@ -38,13 +40,14 @@ impl LogsState {
     pub(crate) fn new() -> Self {
         Self {
             published_filters: PublishedFilters::default(),
+            filters_file: FiltersFile::default(),
             admission: Mutex::new(Admission::new(&LogBridgeSettings::default())),
             started: Instant::now(),
         }
     }
 }
 
-/// Keeps the published filters up to date, applies them, and publishes the summaries.
+/// Keeps the published filters up to date, applies and stores them, and publishes the summaries.
 pub(crate) async fn run(node: LogsPart) {
     let filters = published_filters::follow(node.clone(), |filters| node.state.admission.lock().follow(filters));
     let messages = published_filters::read_own_messages(&node);
@@ -59,7 +62,7 @@ pub(crate) async fn run(node: LogsPart) {
             }
         }
     };
-    tokio::join!(filters, messages, summaries);
+    tokio::join!(filters, messages, filters_file::keep(&node), summaries);
 }
 
 impl LogsPart {

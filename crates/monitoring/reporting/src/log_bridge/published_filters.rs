@@ -53,10 +53,15 @@ impl PublishedFilters {
         (book.digest(), book.is_empty())
     }
 
+    /// Tells of each change from now on.
+    pub(super) fn changes(&self) -> watch::Receiver<FilterBook> {
+        self.0.subscribe()
+    }
+
     /// Returns as soon as a filter was published.
     pub(crate) async fn until_any(&self) {
         // Cannot fail: the sender is borrowed here.
-        let _ = self.0.subscribe().wait_for(|book| !book.is_empty()).await;
+        let _ = self.changes().wait_for(|book| !book.is_empty()).await;
     }
 
     /// Applies a message about a filter. Returns the changes. `is_new`: this node has just published it.
@@ -127,7 +132,7 @@ impl LogsPart {
 /// Passes the published filters that are in force to `apply`, now and whenever they change. `apply` returns the filters
 /// that it refuses.
 pub(super) async fn follow(node: LogsPart, apply: impl Fn(Vec<PublishedFilter>) -> Vec<(String, LogRuleError)>) {
-    let mut filters = node.state.published_filters.0.subscribe();
+    let mut filters = node.state.published_filters.changes();
     loop {
         let in_force = filters.borrow_and_update().in_force();
         for (filter, err) in apply(in_force) {

@@ -20,7 +20,7 @@ pub struct FilterBook {
     filters: BTreeMap<String, PublishedFilter>,
 }
 
-/// The last publication of a filter. The nodes share it as this JSON: a new field needs a default, and none may be
+/// The last publication of a filter. The nodes share and store it as this JSON: a new field needs a default, and none may be
 /// renamed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PublishedFilter {
