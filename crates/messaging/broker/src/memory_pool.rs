@@ -13,9 +13,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
 use self::need::LARGE_BYTES;
 pub use self::need::{Need, Pace, ReaderKind, SMALL_BYTES};
@@ -27,6 +29,10 @@ pub(crate) const UNLIMITED: usize = usize::MAX / 8;
 const SPARE_PARTS: usize = 16;
 /// This many waiters with one need are a *crowd*. Fewer waiters are all served once a few sleepers have had to go.
 const CROWD_WAITERS: usize = 16;
+/// A waiter has come *apart* from a crowd if no crowd has come within this time before and after it.
+const APART_BY: Duration = Duration::from_millis(100);
+
+const GRANTED: &str = "a waiter leaves the queues only with its reservation";
 
 /// A number of bytes, and what is reserved of them.
 #[doc(hidden)]
@@ -55,6 +61,7 @@ struct Waiter {
     bytes: usize,
     /// Higher for a later waiter, in any queue.
     arrival: u64,
+    since: Instant,
     /// The reservation is made for the waiter, so one that is not polled holds up nobody.
     granted: oneshot::Sender<Reservation>,
 }
@@ -141,26 +148,47 @@ impl MemoryPool {
         if self.admits(need) {
             return self.count(bytes);
         }
-        let (granted, reservation) = oneshot::channel();
-        {
-            let mut queues = self.queues.lock();
-            let arrival = self.arrivals.fetch_add(1, Relaxed);
-            add_waiter(
-                &mut queues,
-                need,
-                Waiter {
-                    bytes,
-                    arrival,
-                    granted,
-                },
-            );
-            self.has_waiters.store(true, SeqCst);
+        let (granted, mut reservation) = oneshot::channel();
+        let arrival = self.add_waiter(need, bytes, granted);
+        if need.serves_newest_first() {
+            if let Ok(reserved) = timeout(APART_BY, &mut reservation).await {
+                return reserved.expect(GRANTED);
+            }
+            if let Some(waiter) = self.take_if_apart(need, arrival) {
+                self.add_waiter(need.apart(), bytes, waiter.granted);
+            }
         }
+        reservation.await.expect(GRANTED)
+    }
+
+    /// Returns its number of arrival.
+    fn add_waiter(self: &Arc<Self>, need: Need, bytes: usize, granted: oneshot::Sender<Reservation>) -> u64 {
+        let mut queues = self.queues.lock();
+        let arrival = self.arrivals.fetch_add(1, Relaxed);
+        let waiter = Waiter {
+            bytes,
+            arrival,
+            since: Instant::now(),
+            granted,
+        };
+        add_to_queue(&mut queues, need, waiter);
+        self.has_waiters.store(true, SeqCst);
+        drop(queues);
         // Memory may have been freed before the flag was set.
         self.grant();
-        reservation
-            .await
-            .expect("a waiter leaves the queue with its reservation")
+        arrival
+    }
+
+    /// Takes a waiter from its queue if it has come apart from any crowd there.
+    fn take_if_apart(&self, need: Need, arrival: u64) -> Option<Waiter> {
+        let mut queues = self.queues.lock();
+        let waiters = &mut queues.iter_mut().find(|queue| queue.need == need)?.waiters;
+        let index = waiters.binary_search_by_key(&arrival, |waiter| waiter.arrival).ok()?;
+        let since = waiters[index].since;
+        let first_near = waiters.partition_point(|other| other.since + APART_BY < since);
+        let end_of_near = waiters.partition_point(|other| other.since <= since + APART_BY);
+        let is_apart = end_of_near - first_near < CROWD_WAITERS;
+        is_apart.then(|| waiters.remove(index))?
     }
 
     fn grant(self: &Arc<Self>) {
@@ -226,7 +254,7 @@ impl Queue {
     }
 }
 
-fn add_waiter(queues: &mut Vec<Queue>, need: Need, waiter: Waiter) {
+fn add_to_queue(queues: &mut Vec<Queue>, need: Need, waiter: Waiter) {
     let Some(Queue { waiters, .. }) = queues.iter_mut().find(|queue| queue.need == need) else {
         let waiters = VecDeque::from([waiter]);
         return queues.push(Queue { need, waiters });

@@ -8,7 +8,7 @@
 //!
 //! The reserve ends between one and a half and twice the size of the pool: for each message at a point of its own. So a crowd
 //! leaves room for all that is smaller, and for clients that have taken more. It also leaves room for readers of another
-//! [kind](ReaderKind).
+//! [kind](ReaderKind), and for those that come apart from it.
 
 use std::time::Duration;
 
@@ -102,6 +102,8 @@ pub struct Need {
     /// Set only in the reserve. Elsewhere, all kinds wait in one order.
     kind: Option<ReaderKind>,
     is_replay: bool,
+    /// Its reader has not come within a crowd of its kind.
+    is_apart: bool,
 }
 
 impl Need {
@@ -112,6 +114,7 @@ impl Need {
         is_user: false,
         kind: None,
         is_replay: false,
+        is_apart: false,
     };
     /// A message of any size, for a backend that may be slow.
     pub const LARGE: Self = Self {
@@ -152,12 +155,22 @@ impl Need {
         }
     }
 
-    /// This need while a crowd waits: one part beyond the crowd's overdraft, if the crowd is of another kind. Nothing else tells a new
-    /// client from a crowd of new sleepers with messages of its size.
+    /// This need, for a reader that has not come within a crowd of its kind.
+    pub(super) fn apart(self) -> Self {
+        Self { is_apart: true, ..self }
+    }
+
+    /// This need while a crowd waits. Only its kind and the time of its arrival tell a new client from a crowd of new sleepers with
+    /// messages of its size. So it goes one part beyond the crowd's overdraft if it has come apart. If the crowd is of another kind, it
+    /// goes two parts, since a few more sleepers may take the first.
     pub(super) fn beside(self, crowd: Self) -> Self {
-        let is_other_kind = self.kind.zip(crowd.kind).is_some_and(|(own, other)| own != other);
-        let passing = (crowd.overdraft + 1).min(MOST_PASSING_PARTS);
-        let overdraft = self.overdraft.max(if is_other_kind { passing } else { 0 });
+        let further = match self.kind.zip(crowd.kind) {
+            Some((own, other)) if own != other => 2,
+            Some(_) if self.is_apart => 1,
+            _ => return self,
+        };
+        let passing = (crowd.overdraft + further).min(MOST_PASSING_PARTS);
+        let overdraft = self.overdraft.max(passing);
         Self { overdraft, ..self }
     }
 

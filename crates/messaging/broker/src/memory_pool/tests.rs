@@ -1,5 +1,8 @@
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
+
+use tokio::task::unconstrained;
+use tokio::time::advance;
 
 use super::*;
 
@@ -16,7 +19,7 @@ fn pool_of(bytes: usize) -> Arc<MemoryPool> {
 }
 
 fn poll<T>(future: &mut Pin<Box<impl Future<Output = T>>>) -> Poll<T> {
-    future.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    pin!(unconstrained(future.as_mut())).poll(&mut Context::from_waker(Waker::noop()))
 }
 
 #[test]
@@ -74,8 +77,8 @@ fn holders_that_each_take_what_is_spare_leave_the_pool_ample() {
     assert!(pool.is_ample() && holders[0].bytes == 48 * 1024);
 }
 
-#[test]
-fn the_reserve_goes_to_the_smallest_message_and_among_equals_to_the_newest() {
+#[tokio::test(start_paused = true)]
+async fn the_reserve_goes_to_the_smallest_message_and_among_equals_to_the_newest() {
     let pool = pool_of(8 * MIB);
     let ask = |bytes| Box::pin(pool.reserve_for(bytes, Need::of(bytes, false, Pace::default())));
     let mut held = Vec::new();
@@ -119,8 +122,8 @@ fn ask(pool: &Arc<MemoryPool>, bytes: usize, kind: ReaderKind) -> Pin<Box<impl F
     Box::pin(pool.reserve_for(bytes, need))
 }
 
-#[test]
-fn a_crowd_holds_up_no_reader_of_another_kind() {
+#[tokio::test(start_paused = true)]
+async fn a_crowd_holds_up_no_reader_of_another_kind() {
     let pool = pool_of(25 * MIB);
     let _followers = crowd(&pool, ReaderKind::Follower);
     assert!(poll(&mut ask(&pool, 200_000, ReaderKind::Follower)).is_pending());
@@ -129,8 +132,42 @@ fn a_crowd_holds_up_no_reader_of_another_kind() {
     }
 }
 
-#[test]
-fn a_reader_that_has_come_within_a_crowd_of_another_kind_is_not_left_behind() {
+#[tokio::test(start_paused = true)]
+async fn readers_that_come_apart_pass_a_crowd_of_their_own_kind_and_further_bursts_do_not() {
+    let pool = pool_of(25 * MIB);
+    let (_held, mut sleepers) = crowd(&pool, ReaderKind::Request);
+    for _ in 0..10 {
+        advance(2 * APART_BY).await;
+        assert!(sleepers.iter_mut().all(|sleeper| poll(sleeper).is_pending()));
+        let mut readers = [(); 3].map(|()| ask(&pool, 200_000, ReaderKind::Request));
+        assert!(readers.iter_mut().all(|reader| poll(reader).is_pending()));
+        advance(APART_BY).await;
+        assert!(readers.iter_mut().all(|reader| poll(reader).is_ready()));
+        advance(2 * APART_BY).await;
+        let (passed, further) = crowd(&pool, ReaderKind::Request);
+        assert!(passed.is_empty());
+        sleepers.extend(further);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sleepers_that_come_apart_leave_room_for_readers_of_another_kind() {
+    let pool = pool_of(25 * MIB);
+    let _crowd = crowd(&pool, ReaderKind::Request);
+    let mut late_sleepers = Vec::new();
+    for _ in 0..10 {
+        advance(2 * APART_BY).await;
+        let mut sleeper = ask(&pool, 200_000, ReaderKind::Request);
+        assert!(poll(&mut sleeper).is_pending());
+        advance(APART_BY).await;
+        late_sleepers.push((poll(&mut sleeper), sleeper));
+    }
+    assert!(late_sleepers[0].0.is_ready() && late_sleepers[9].0.is_pending());
+    assert!(poll(&mut ask(&pool, 200_000, ReaderKind::Subscriber)).is_ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_has_come_within_a_crowd_of_another_kind_is_not_left_behind() {
     let pool = pool_of(25 * MIB);
     let mut held = Vec::new();
     while pool.admits(Need::READ) {
@@ -146,12 +183,12 @@ fn a_reader_that_has_come_within_a_crowd_of_another_kind_is_not_left_behind() {
     assert!(later.iter_mut().all(|follower| poll(follower).is_pending()));
 }
 
-#[test]
-fn two_crowds_leave_room_for_smaller_messages_and_their_newest_waiter_goes_first() {
+#[tokio::test(start_paused = true)]
+async fn two_crowds_leave_room_for_smaller_messages_and_their_newest_waiter_goes_first() {
     let pool = pool_of(25 * MIB);
     let (mut held, _followers) = crowd(&pool, ReaderKind::Follower);
     let (passed, _requests) = crowd(&pool, ReaderKind::Request);
-    assert!(passed.len() <= 5);
+    assert!(passed.len() <= 9, "two parts of the pool");
     assert!(poll(&mut ask(&pool, 160_000, ReaderKind::Follower)).is_ready());
     drop(passed);
     for kind in [ReaderKind::Follower, ReaderKind::Request] {
@@ -165,8 +202,8 @@ fn two_crowds_leave_room_for_smaller_messages_and_their_newest_waiter_goes_first
     }
 }
 
-#[test]
-fn a_large_message_that_waits_holds_up_no_smaller_one_of_a_lower_rank() {
+#[tokio::test(start_paused = true)]
+async fn a_large_message_that_waits_holds_up_no_smaller_one_of_a_lower_rank() {
     let pool = pool_of(8 * MIB);
     let mut prompt = Pace::default();
     prompt.on_taken(100 * MIB);
