@@ -34,6 +34,10 @@ try {
   await shows('#notice', /^Silenced: key backup_failure[^,]*$/);
   await page.locator(mark).waitFor();
   await page.locator('#findings').getByRole('button', { name: 'Silence…' }).waitFor({ state: 'hidden' });
+
+  await send('POST', 'silences', { select: { hosts: ['b'] }, for: '1h', reason: 'new kernel', maintenance: true });
+  await page.reload();
+  await shows('#silences-table tbody', /host b \(maintenance: out of the balancers\)/);
   watch.expectClean(/status of 4\d\d.*v1\/silences/);
 } finally {
   await browser.close();

@@ -50,6 +50,16 @@ try {
   await expectText(page, '#tail-rows .row:has-text("orders:relayed") .origin', /^till-7→b$/);
   assert.deepEqual(await page.locator('#tail-headings span').allInnerTexts(), ['Time', 'Instance', 'Topic', 'Event', 'Origin→reporter', 'Payload']);
 
+  // The retained messages of several instances are in the order of time.
+  const turns = [1, 2, 3, 4, 5, 6].map((turn) => `turns:${turn}`);
+  for (const [index, topic] of turns.entries()) {
+    await publish(a, index % 2 ? 'events' : 'system', topic, {});
+    await page.waitForTimeout(5);
+  }
+  await choose('all', 'turns:*');
+  await until('the newest is first', async () => (await rows()).reverse().join() === turns.join());
+  await choose('events', 'orders:*');
+
   // A double click publishes once, also if the node answers between the clicks. The node's warning is shown.
   await page.locator('#publish summary').click();
   await page.selectOption('#publish-instance', 'events');

@@ -12,7 +12,8 @@ import { failureOf, onSend } from './sending.js';
 
 /**
  * @typedef {Record<string, string[]>} Selector
- * @typedef {{id: string, state: string, select: Selector, starts_at: string, ends_at: string, created_by: string, reason: string}} Silence
+ * @typedef {{id: string, state: string, select: Selector, starts_at: string, ends_at: string, created_by: string, reason: string,
+ *   maintenance?: boolean}} Silence
  */
 
 /** @type {Record<string, [string, string]>} */
@@ -125,7 +126,8 @@ function createSilence(end) {
     update(silence) {
       setAttribute(element, 'data-silence', silence.id);
       badge.update('paused', STATES[silence.state] ?? ['?', silence.state]);
-      const texts = [silence.id, selection(silence.select), clock(silence.starts_at), clock(silence.ends_at), silence.created_by, silence.reason];
+      const selects = selection(silence.select) + (silence.maintenance ? ' (maintenance: out of the balancers)' : '');
+      const texts = [silence.id, selects, clock(silence.starts_at), clock(silence.ends_at), silence.created_by, silence.reason];
       texts.forEach((text, index) => setText(cells[index + 1], text));
     },
   };

@@ -169,6 +169,8 @@ export class Tail {
         else if (name === 'gap') this.#gaps.addGap(data.gap);
         else if (name === 'epoch_ended') this.#gaps.addEpochEnded(data.epoch_ended);
         else if (name === 'subscribed') this.#onSubscribed(data.subscribed);
+        // Each instance has a replay of its own.
+        else if (name === 'live') this.#kept.sort((one, other) => Date.parse(one.timestamp) - Date.parse(other.timestamp));
         this.#invalidate();
       },
     });
@@ -368,7 +370,8 @@ export class Tail {
     const where = this.#live ? `listening on ${count(this.#live.live)} of ${count(this.#live.known ?? this.#live.nodes)} nodes${cut}` : 'subscribing';
     const state = { open: where, lost: 'not connected, retrying', refused: 'refused by the node' }[this.#state];
     const without = this.#isWithoutPrivate ? ` Without ${PRIVATE.join(' and ')}, which you have no permission to receive.` : '';
-    const newer = this.#frozen ? `Paused; ${count(this.#kept.filter((message) => message.number > (this.#frozen?.at(-1)?.number ?? 0)).length)} newer. ` : '';
+    const lastShown = Math.max(0, ...(this.#frozen ?? []).map((message) => message.number));
+    const newer = this.#frozen ? `Paused; ${count(this.#kept.filter((message) => message.number > lastShown).length)} newer. ` : '';
     setText(byId('tail-note'), `${newer}${state[0].toUpperCase()}${state.slice(1)}, ${rate(counted.perSecond)} messages per second, ${count(this.#kept.length)} kept.${without}`);
   }
 }
