@@ -400,13 +400,14 @@ async fn followers_and_readers_at_another_node_load_a_message_only_once_there_is
     let get = "GET /v1/kv/b/keys/k";
     let follow = "GET /v1/streams/KV_b/messages?format=ndjson&pattern=$nats:$KV:b:k";
     let watch = "GET /v1/streams/KV_b/messages?format=ndjson&last_per_topic=true";
+    let follow_all = "GET /v1/streams/KV_b/messages?format=ndjson";
     let get_by_nats = "DIRECT.GET.KV_b.$KV.b.k";
     patiently("it knows the bucket", async || {
         other.call(&owner(), get).await.status.is_success()
     })
     .await;
-    let at_home = [follow, watch].map(|request| (&home, request));
-    let elsewhere = [get, follow, watch, get_by_nats].map(|request| (&other, request));
+    let at_home = [follow, follow_all, watch].map(|request| (&home, request));
+    let elsewhere = [get, follow, follow_all, watch, get_by_nats].map(|request| (&other, request));
     for (server, request) in at_home.into_iter().chain(elsewhere) {
         let read = async || {
             if request == get_by_nats {

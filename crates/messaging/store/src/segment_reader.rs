@@ -176,6 +176,18 @@ impl SegmentReader {
         Ok(None)
     }
 
+    /// The record of the group that [`next_group`](Self::next_group) would read in a file that is not packed. Reads no frames.
+    pub(crate) fn peek(&mut self, seq: u64) -> io::Result<Option<Record>> {
+        while let Some((record, begin)) = self.next_record()? {
+            if record.last >= seq {
+                self.at = begin - RECORD_BYTES as u64;
+                return Ok(Some(record));
+            }
+            self.link = record.link;
+        }
+        Ok(None)
+    }
+
     /// Returns the record of the last group, without reading the frames of the others, and whether the file ends there.
     /// If the last group is damaged, as after a power failure, returns the record of the group before it.
     pub(crate) fn last_record(&mut self) -> io::Result<Option<(Record, bool)>> {

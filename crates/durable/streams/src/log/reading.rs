@@ -389,7 +389,12 @@ impl Moment<'_> {
             (true, _) if read.after > 0 && !read.has_only_topics() => return self.page_of_listing(read),
             (true, _) => self.newest_of_topics(read, read.max)?,
             (false, true) => self.rows_of_topics(read, after, &mut removed)?,
-            (false, false) => return self.search(read, after),
+            (false, false) => {
+                return match self.next_too_large(read, after)? {
+                    Some(unloaded) => Ok(Page::in_place_of(unloaded, read)),
+                    None => self.search(read, after),
+                };
+            }
         };
         let mut page = self.read_found(read, &mut found)?;
         if let Some(removed) = removed {
@@ -401,11 +406,7 @@ impl Moment<'_> {
     /// Reads the next of the rows that were found.
     fn read_found(&self, read: &ReadStream, found: &mut Found) -> io::Result<Page> {
         if let Some(unloaded) = self.first_too_large(read, found) {
-            return Ok(Page {
-                through: read.after,
-                unloaded: Some(unloaded),
-                ..Page::default()
-            });
+            return Ok(Page::in_place_of(unloaded, read));
         }
         let mut rows = Vec::new();
         let mut bytes = 0;
@@ -435,15 +436,27 @@ impl Moment<'_> {
         })
     }
 
-    /// The first message of the next page for which the reader has no memory. A message that another reader holds takes none.
+    /// The first message of the next page for which the reader has no memory.
     fn first_too_large(&self, read: &ReadStream, found: &Found) -> Option<Unloaded> {
-        let max_loaded = read.max_loaded?;
-        let is_too_large = |row: &&Row| row.bytes as usize > max_loaded && !self.stream.held.lock().is_held(row.number);
-        let row = found.rows.iter().take(read.max).find(is_too_large)?;
-        Some(Unloaded {
-            number: row.number,
-            bytes: row.bytes as usize,
-        })
+        let mut rows = found.rows.iter().take(read.max_loaded.map_or(0, |_| read.max));
+        rows.find_map(|row| self.too_large(read, row.number, row.bytes as usize))
+    }
+
+    /// The message after a number, if the reader has no memory for it. Whether a pattern selects it, only the message itself tells.
+    fn next_too_large(&self, read: &ReadStream, after: u64) -> io::Result<Option<Unloaded>> {
+        if read.max_loaded.is_none() || !read.patterns.is_empty() {
+            return Ok(None);
+        }
+        let mut scan = self.stream.scan(after + 1);
+        let bytes = scan.bytes_of_next()?;
+        self.stream.remember(&scan);
+        Ok(bytes.and_then(|bytes| self.too_large(read, scan.next_number(), bytes)))
+    }
+
+    /// A message that another reader holds takes no further memory.
+    fn too_large(&self, read: &ReadStream, number: u64, bytes: usize) -> Option<Unloaded> {
+        let is_too_large = bytes > read.max_loaded? && !self.stream.held.lock().is_held(number);
+        is_too_large.then_some(Unloaded { number, bytes })
     }
 
     /// What a read by the index lacks for damage, up to a number: `rows` without messages, and what the index lacks.
@@ -762,6 +775,10 @@ impl Moment<'_> {
             }
             gaps.insert(next, part.through);
             page.through = part.through.min(last);
+            // A reader of single messages is short of memory. The next part would be loaded only to find its next message there.
+            if read.max == 1 && !page.messages.is_empty() && read.patterns.is_empty() {
+                break;
+            }
         }
         self.stream.remember(&scan);
         page.is_end = page.through >= last;

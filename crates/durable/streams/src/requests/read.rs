@@ -114,8 +114,9 @@ impl ReadStream {
         self
     }
 
-    /// Says that the reader has no memory for a message above this size. If the index shows such a message, the page has only
-    /// [its size](Page::unloaded_bytes). A read that searches the files still returns it, as does a home of release 0.9.
+    /// Says that the reader has no memory for a message above this size. If the next message is one, the page has only
+    /// [its size](Page::unloaded_bytes). It is still returned by a search with wildcards, if it was stored together with others, and by a
+    /// home of release 0.9.
     #[doc(hidden)]
     #[must_use]
     pub fn loading_up_to(mut self, bytes: Option<usize>) -> Self {
@@ -208,6 +209,15 @@ pub(crate) struct Unloaded {
 }
 
 impl Page {
+    /// The answer to a read whose next message is too large.
+    pub(crate) fn in_place_of(unloaded: Unloaded, read: &ReadStream) -> Self {
+        Self {
+            through: read.after,
+            unloaded: Some(unloaded),
+            ..Self::default()
+        }
+    }
+
     /// The size of a message that was [not loaded](ReadStream::loading_up_to). The page then says nothing else: repeat the read.
     #[doc(hidden)]
     pub fn unloaded_bytes(&self) -> Option<usize> {

@@ -158,6 +158,19 @@ impl StreamScan {
         }))
     }
 
+    /// The stored size of the message with the [next number](Self::next_number), if it is a part by itself. Does not load it; may block.
+    ///
+    /// # Errors
+    /// As for [`next_part`](Self::next_part).
+    pub fn bytes_of_next(&mut self) -> io::Result<Option<usize>> {
+        self.open_file()?;
+        let Some(open) = &mut self.open else { return Ok(None) };
+        // After an error, the file has to be opened again.
+        let record = open.reader.peek(self.next).inspect_err(|_| self.open = None)?;
+        let alone = record.filter(|record| record.first == self.next && record.last == self.next);
+        Ok(alone.map(|record| record.bytes as usize))
+    }
+
     /// Reads the next group that is not damaged, as it is stored, and passes it to `take` with the header of its file.
     /// `None` at the end.
     pub(crate) fn with_next_group<T>(
