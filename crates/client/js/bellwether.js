@@ -28,7 +28,7 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
  * @typedef {{text: string, number: number, name: string, spacingMs: number, renewAt: number}} Token
  * @typedef {{id: string, line: Line, isResumed: boolean, unpaid: number, report?: Frame, awaited: Set<string>,
  *   room?: {people: Map<string, object[]>, missing: string[]}}} Leg A subscription on one line. It has caught up after the `awaited` ops.
- * @typedef {{json: string, isRequest: boolean, timeoutMs: number, madeAt: number, owner?: string, line?: Line, firstSentAt?: number, isRepeated?: boolean,
+ * @typedef {{ref: string, json: string, isRequest: boolean, timeoutMs: number, madeAt: number, owner?: string, line?: Line, firstSentAt?: number, isRepeated?: boolean,
  *   isPublished?: boolean, settle: (outcome: any) => void}} Call A publish or a request. It waits for its answer on `line`.
  */
 
@@ -69,7 +69,14 @@ class Emitter {
   emit(name, value) {
     const handlers = [...(this.#handlers.get(name) ?? [])];
     if (name === 'error' && !handlers.length) console.error(value);
-    for (const handler of handlers) new Promise((resolve) => resolve(handler(value))).catch(console.error);
+    for (const handler of handlers) {
+      try {
+        const result = /** @type {unknown} */ (handler(value));
+        if (result) Promise.resolve(result).catch(console.error);
+      } catch (error) {
+        console.error(error);
+      }
+    }
   }
 }
 
@@ -93,6 +100,7 @@ export class Bellwether extends Emitter {
   /** @type {Set<Subscription>} */ #subscriptions = new Set();
   /** @type {Subscription | undefined} */ #inbox;
   /** By `ref`, the oldest first. @type {Map<string, Call>} */ #calls = new Map();
+  /** The calls that need a line, the oldest first. @type {Set<Call>} */ #unsent = new Set();
   #isUpdateDue = false;
   /** Runs while the last call that was sent uses up the user's rate. @type {ReturnType<typeof setTimeout> | undefined} */ #spacing;
 
@@ -264,7 +272,13 @@ export class Bellwether extends Emitter {
     else if (frame.reason === 'unauthenticated') line.token.renewAt = 0;
     else if (call) onAnswer(call, frame);
     else line.legs.get(frame.id)?.(frame);
-    if (frame.op !== 'deliver' || line !== this.#line) this.#updateSoon();
+    const isRoutine = line === this.#line && (frame.op === 'deliver' || (frame.op === 'published' && this.#isSteady()));
+    if (!isRoutine) this.#updateSoon();
+  }
+
+  /** Whether nothing depends on the end of a call: no other call, no earlier line, and no raised patience. */
+  #isSteady() {
+    return !this.#unsent.size && this.#lines.size === 1 && this.#line?.patience === 1;
   }
 
   /** @param {Line} line */
@@ -273,6 +287,7 @@ export class Bellwether extends Emitter {
     if (line === this.#line) [this.#line, this.#patience] = [undefined, line.patience];
     for (const subscription of this.#subscriptions) subscription.leave(line);
     for (const call of this.#calls.values()) if (call.line === line) call.line = undefined;
+    this.#unsent = new Set([...this.#calls.values()].filter((call) => !call.line && !call.isPublished));
     this.#updateSoon();
   }
 
@@ -291,22 +306,25 @@ export class Bellwether extends Emitter {
   /** Puts subscriptions and calls on the newest line, and closes the earlier lines that are unused. @param {Line} line */
   #moveTo(line) {
     for (const subscription of this.#subscriptions) subscription.moveTo(line);
-    for (const [ref, call] of this.#calls) {
-      // Later messages must not overtake a message on an earlier line.
-      if (call.line && call.line !== line) break;
-      if (call.line || call.isPublished) continue;
+    const others = [...this.#lines].filter((other) => other !== line);
+    const hasCalls = (/** @type {Line} */ other) => [...this.#calls.values()].some((call) => call.line === other);
+    // Later messages must not overtake a message on an earlier line.
+    if (!others.some(hasCalls)) this.#sendUnsent(line);
+    for (const other of others) if (other.hello && !other.legs.size && !hasCalls(other)) other.close();
+    if (this.#patience === 1 && line.patience === 1) return;
+    const isRepeating = [...this.#calls.values()].some((call) => call.line && call.isRepeated);
+    if (!isRepeating && ![...this.#subscriptions].some(({ leg }) => leg?.awaited.size)) this.#patience = line.patience = 1;
+  }
+
+  /** @param {Line} line */
+  #sendUnsent(line) {
+    for (const call of this.#unsent) {
       // Calls that have piled up for over a second would together exceed the user's rate.
       const isLate = line.token.spacingMs > 0 && Date.now() - call.madeAt > 1000;
       if (isLate && this.#spacing) break;
-      this.#send(line, ref, call);
+      this.#send(line, call);
       if (isLate && call.line) this.#spacing = setTimeout(() => this.#endSpacing(), line.token.spacingMs);
     }
-    for (const other of this.#lines) {
-      const isUnused = other !== line && other.hello && !other.legs.size;
-      if (isUnused && ![...this.#calls.values()].some((call) => call.line === other)) other.close();
-    }
-    const isRepeating = [...this.#calls.values()].some((call) => call.line && call.isRepeated);
-    if (!isRepeating && ![...this.#subscriptions].some(({ leg }) => leg?.awaited.size)) this.#patience = line.patience = 1;
   }
 
   #endSpacing() {
@@ -340,12 +358,13 @@ export class Bellwether extends Emitter {
       if (this.state === 'refused') throw new BellwetherError('not_sent', `not published: ${this.#status.error?.message}`);
       if (this.#calls.size >= MAX_CALLS) throw new BellwetherError('busy', `not published: ${MAX_CALLS} calls wait for their answers`);
       const ref = String(++this.#count);
-      const json = JSON.stringify({ op: 'publish', ref, instance, topic, ...fields, idempotency_key: `${this.#series}:${ref}` });
+      const json = JSON.stringify({ op: 'publish', ref, instance, topic, ...fields, idempotency_key: `${this.#series}/${ref}` });
       const expire = () => call.settle(giveUp(call, `${timeoutMs} ms have passed, and the client is ${this.state}`));
       const waitMs = Math.min(Math.max(timeoutMs, 0) || 0, LONGEST_TIMER_MS);
       const timer = setTimeout(expire, waitMs);
       /** @type {Call} */
       const call = {
+        ref,
         json,
         isRequest,
         timeoutMs: waitMs,
@@ -354,22 +373,24 @@ export class Bellwether extends Emitter {
         settle: (outcome) => {
           clearTimeout(timer);
           this.#calls.delete(ref);
-          this.#updateSoon();
+          this.#unsent.delete(call);
+          if (!this.#isSteady()) this.#updateSoon();
           (outcome instanceof Error ? reject : resolve)(outcome);
         },
       };
       this.#calls.set(ref, call);
+      this.#unsent.add(call);
       this.#updateSoon();
     });
   }
 
-  /** @param {Line} line @param {string} ref @param {Call} call */
-  #send(line, ref, call) {
+  /** @param {Line} line @param {Call} call */
+  #send(line, call) {
     let json = call.json.slice(0, -1);
     if (call.isRequest) {
       this.#inbox ??= this.#openInbox(/^user:(.*)/s.exec(line.token.name)?.[1]);
       if (!this.#inbox.hasBegun) return;
-      json += `,"reply_to":${JSON.stringify(this.#inbox.pattern.replace(/\*$/, ref))}`;
+      json += `,"reply_to":${JSON.stringify(this.#inbox.pattern.slice(0, -1) + call.ref)}`;
       // No responder gets it once this page has given up.
       json += `,"headers":{"bellwether-timeout-ms":"${Math.ceil(call.timeoutMs)}"}`;
     }
@@ -377,21 +398,27 @@ export class Bellwether extends Emitter {
     // Otherwise the node would ask all other nodes for the key, and wait for one that hangs.
     else if (line.hello?.takes_first) json += ',"first":true';
     // The node would close the line, again after each reconnect.
-    if (new TextEncoder().encode(json).length >= line.hello?.max_frame_bytes) {
+    if (hasBytes(json, line.hello?.max_frame_bytes)) {
       return call.settle(new BellwetherError('too_large', `not published: the node takes up to ${line.hello?.max_frame_bytes} bytes`));
     }
-    Object.assign(call, { line, isRepeated: call.firstSentAt !== undefined, firstSentAt: call.firstSentAt ?? Date.now() });
+    this.#unsent.delete(call);
+    call.line = line;
+    call.isRepeated = call.firstSentAt !== undefined;
+    call.firstSentAt ??= Date.now();
     line.send(`${json}}`);
   }
 
   /** The last level of a reply's topic is the `ref` of its request. @param {string | undefined} user */
   #openInbox(user) {
-    const requests = () => [...this.#calls].filter(([, call]) => call.isRequest);
     return this.subscribe(`events/_inbox:${user ? `${user}:` : ''}${this.#series}:*`)
-      .on('message', (reply) => requests().find(([ref]) => reply.topic.endsWith(`:${ref}`))?.[1].settle(reply))
+      .on('message', (reply) => {
+        const call = this.#calls.get(reply.topic.slice(reply.topic.lastIndexOf(':') + 1));
+        if (call?.isRequest) call.settle(reply);
+      })
       .on('error', (error) => {
         this.#inbox = undefined;
-        for (const [, call] of requests()) call.settle(call.firstSentAt === undefined ? error : giveUp(call, error.message));
+        const requests = [...this.#calls.values()].filter((call) => call.isRequest);
+        for (const call of requests) call.settle(call.firstSentAt === undefined ? error : giveUp(call, error.message));
       });
   }
 }
@@ -651,6 +678,11 @@ function onAnswer(call, { op, id, duplicate = false, reason, error }) {
   else if (reason === 'stopping') call.firstSentAt = call.isRepeated ? call.firstSentAt : undefined;
   // A node checks the rights before it looks for an earlier attempt.
   else call.settle(reason === 'denied' && call.isRepeated ? giveUp(call, error) : new BellwetherError(reason, error));
+}
+
+/** Whether a text has at least this many bytes of UTF-8. Each of its units has up to three. @param {string} text @param {number} bytes */
+function hasBytes(text, bytes) {
+  return 3 * text.length >= bytes && new TextEncoder().encode(text).length >= bytes;
 }
 
 /** The error of a call that gets no further attempt. @param {Call} call @param {string} why */
