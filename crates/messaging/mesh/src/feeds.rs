@@ -3,7 +3,4 @@
 pub(crate) mod confirmation;
 pub(crate) mod copies;
 pub(crate) mod history;
-pub(crate) mod reader;
 pub(crate) mod replay;
-pub(crate) mod sources;
-pub(crate) mod writer;

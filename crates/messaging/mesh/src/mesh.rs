@@ -2,7 +2,6 @@
 
 mod drain;
 mod interest;
-mod living;
 mod reach;
 mod sharing;
 mod start;
@@ -25,8 +24,6 @@ use bellwether_protocol::upstream::PastEpoch;
 use tokio::sync::watch;
 use tokio::time::Interval;
 
-pub(crate) use self::living::CachedMembers;
-pub use self::living::MemberSet;
 pub use self::start::{MeshError, MeshSettings};
 use crate::feeds::copies;
 use crate::feeds::replay::{Replay, Replays};

@@ -1,9 +1,6 @@
 //! State shared by all tasks of the mesh, and the steps that they have in common.
 
 mod admission;
-mod member_log;
-mod set_back;
-mod too_old;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -30,27 +27,26 @@ use quinn::ConnectionError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::member_log::MemberLog;
 use crate::feeds::copies::{self, Copies};
 use crate::feeds::history::NodeHistory;
-use crate::feeds::sources::SourceConnections;
-use crate::linking::close::is_for_good;
 use crate::linking::dial_limits::DialLimits;
 use crate::linking::inbound;
 use crate::linking::links::Links;
 use crate::linking::metrics::GossipFigures;
 use crate::linking::questions::Answerers;
+use crate::linking::sources::SourceConnections;
 use crate::linking::work_stream::WorkStream;
+use crate::member_set::CachedMembers;
 use crate::members::away::Absences;
 use crate::members::clocks::Clocks;
-use crate::members::known_members;
 use crate::members::lives::Lives;
+use crate::members::member_log::MemberLog;
 use crate::members::membership::{Gossip, Received};
 use crate::members::own_address::AddressKeeper;
-use crate::members::seeds;
 use crate::members::zones::{self, Zones};
-use crate::mesh::CachedMembers;
+use crate::members::{known_members, seeds};
 use crate::network::carrying::{self, Carrying};
+use crate::network::close::is_for_good;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::unauthenticated::UnauthenticatedPeers;
 use crate::supervisor::Supervisor;

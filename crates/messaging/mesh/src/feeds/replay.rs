@@ -6,7 +6,6 @@ mod local_feed;
 mod one_message;
 mod reading;
 mod received;
-mod turns;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -26,11 +25,10 @@ pub(crate) use self::answer::{AnswerError, answer, answer_with, finish, refuse};
 pub(crate) use self::local_feed::LocalFeed;
 pub use self::one_message::find_message;
 use self::reading::Reading;
-pub(crate) use self::turns::Turns;
-use crate::feeds::reader::StreamError;
-use crate::linking::control_stream::ControlError;
 use crate::linking::dial::LinkError;
+use crate::linking::reader::StreamError;
 use crate::mesh::Mesh;
+use crate::network::control_stream::ControlError;
 use crate::shared::Shared;
 
 /// Maximum number of replays that one connection carries at once. Further replays wait for their turn.

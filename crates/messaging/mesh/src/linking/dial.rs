@@ -15,11 +15,11 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream, TransportErrorC
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::feeds::writer::SendError;
-use crate::linking::close::Close;
-use crate::linking::control_stream::{self, ControlError};
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::Link;
+use crate::linking::writer::SendError;
+use crate::network::close::Close;
+use crate::network::control_stream::{self, ControlError};
 use crate::network::endpoint::ConnectError;
 use crate::network::identity::{Identity, UnrelatedNode, certified_node};
 use crate::shared::Shared;

@@ -1,7 +1,6 @@
 //! Inbound connections: dialed by a peer, to publish to this node.
 
 mod hello;
-mod pending;
 mod streams;
 
 use std::sync::Arc;
@@ -28,19 +27,19 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::hello::{ValidHello, read_hello};
-pub(crate) use self::pending::{PendingHellos, PendingPermit};
 use self::streams::receive;
 use crate::feeds::copies::{self, MAX_COPY_STREAMS};
 use crate::feeds::history;
-use crate::feeds::reader::StreamError;
 use crate::feeds::replay::{self, AnswerError, MAX_REPLAYS};
-use crate::feeds::sources::Upstream;
-use crate::linking::close::{Close, is_given_up};
-use crate::linking::control_stream::{self, ControlError};
 use crate::linking::questions::{self, MAX_QUESTIONS, QUESTION};
+use crate::linking::reader::StreamError;
+use crate::linking::sources::Upstream;
 use crate::linking::work_stream::{WORK_REQUEST, WorkStream};
 use crate::members::zones;
+use crate::network::close::{Close, is_given_up};
+use crate::network::control_stream::{self, ControlError};
 use crate::network::identity::certified_features;
+use crate::network::pending::{PendingHellos, PendingPermit};
 use crate::shared::Shared;
 
 /// Time limit of a handshake: one round trip, and the work of a busy peer. A peer that exceeds it counts as

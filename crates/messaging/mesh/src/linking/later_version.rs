@@ -17,8 +17,8 @@ use bellwether_protocol::outgoing_feed::OutgoingFeed;
 use bytes::{BufMut, BytesMut};
 use quinn::{Connection, ReadError, RecvStream, VarInt};
 
-use crate::linking::control_stream;
 use crate::mesh::{Mesh, MeshSettings};
+use crate::network::control_stream;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::host::UdpSockets;
 use crate::network::identity::{COMMON_NAME, Identity, certified_features};

@@ -12,12 +12,12 @@ use quinn::ConnectionError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::linking::close::Close;
 use crate::linking::dial::{LinkError, answers_directly, dial};
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::{Command, Link};
 use crate::linking::session::{ControlLoop, Session};
 use crate::members::zones;
+use crate::network::close::Close;
 use crate::network::identity::certified_features;
 use crate::shared::Shared;
 

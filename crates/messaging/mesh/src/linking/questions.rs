@@ -24,9 +24,9 @@ use tokio::time::timeout;
 
 pub use self::several::{Asked, Missing};
 use crate::feeds::replay::{AnswerError, finish, refuse};
-use crate::linking::control_stream;
 use crate::members::zones::{LOST, NOT_PASSED_ON};
 use crate::mesh::Mesh;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// First byte of the request. Requests of replays begin with the number of an instance.

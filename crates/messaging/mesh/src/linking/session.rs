@@ -21,15 +21,15 @@ use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::control_loop::ControlLoop;
-use crate::feeds::replay::Turns;
-use crate::feeds::writer::FeedWriter;
-use crate::linking::close::Close;
 use crate::linking::dial::{Dialed, LinkError, dial};
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::{Command, Link};
 use crate::linking::metrics::{LaneFigures, LinkFigures};
 use crate::linking::questions::MAX_QUESTIONS;
+use crate::linking::turns::Turns;
+use crate::linking::writer::FeedWriter;
 use crate::members::away::state_in;
+use crate::network::close::Close;
 use crate::network::identity::certified_features;
 use crate::shared::Shared;
 

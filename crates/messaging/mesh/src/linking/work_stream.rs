@@ -9,9 +9,9 @@ use bytes::Bytes;
 use futures_core::future::BoxFuture;
 use quinn::{RecvStream, SendStream};
 
-use crate::linking::control_stream;
 use crate::linking::dial::LinkError;
 use crate::mesh::Mesh;
+use crate::network::control_stream;
 
 /// The request that opens a work stream. Requests of replays begin with the number of an instance.
 pub(crate) const WORK_REQUEST: u8 = 20;

@@ -47,7 +47,7 @@ pub(crate) use self::serving::{answer, sender_if_addressed_here};
 pub(crate) use self::view::ZONES_WITHIN;
 use self::way::Way;
 pub(crate) use self::way::{LOST, NOT_PASSED_ON};
-use crate::feeds::replay::Turns;
+use crate::linking::turns::Turns;
 use crate::members::membership::Gossip;
 use crate::mesh::Mesh;
 use crate::network::identity::certified_zone;

@@ -9,9 +9,9 @@ use futures_core::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::Mesh;
-use crate::linking::close::{Close, FOR_GOOD};
 use crate::linking::links::Command;
 use crate::members::zones;
+use crate::network::close::{Close, FOR_GOOD};
 
 /// Interval at which a draining node checks whether its peers have everything.
 const DRAIN_POLL: Duration = Duration::from_millis(10);

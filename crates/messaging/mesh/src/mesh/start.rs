@@ -22,15 +22,17 @@ use futures_core::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::{CachedMembers, Mesh};
+use super::Mesh;
 use crate::feeds::copies::{Copies, CopySettings};
 use crate::feeds::history::NodeHistory;
 use crate::linking::dial_limits::DialLimits;
 use crate::linking::links::{Links, send_gossip};
 use crate::linking::questions::Answerers;
 use crate::linking::work_stream::WorkStream;
+use crate::member_set::CachedMembers;
 use crate::members::away::Absences;
 use crate::members::lives::{Lives, NoticeFiles};
+use crate::members::member_log::MemberLog;
 use crate::members::membership::{Gossip, GossipSettings, INBOX, Received, RoundTrips};
 use crate::members::own_address::{AddressKeeper, host_network};
 use crate::members::zones::Zones;
@@ -39,7 +41,7 @@ use crate::network::endpoint::{QuicEndpoints, may_linger};
 use crate::network::host::SocketFactory;
 use crate::network::identity::{Identity, IdentityError};
 use crate::network::unauthenticated::UnauthenticatedPeers;
-use crate::shared::{MemberLog, Shared};
+use crate::shared::Shared;
 use crate::supervisor::Supervisor;
 use crate::wakeup_schedule::WakeupSchedule;
 

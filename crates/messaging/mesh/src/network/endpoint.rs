@@ -24,7 +24,7 @@ use quinn_proto::HashedConnectionIdGenerator;
 use self::dialing::DialingEndpoints;
 pub(crate) use self::transport::STREAM_WINDOW;
 use self::transport::{MAX_PACKET, max_packet};
-use crate::linking::close::Close;
+use crate::network::close::Close;
 use crate::network::host::{SocketFactory, any_port_for};
 use crate::network::identity::{Identity, UnrelatedNode};
 use crate::network::socket::{MeshSocket, SendFailures};

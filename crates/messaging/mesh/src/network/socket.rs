@@ -12,7 +12,7 @@ use std::time::Duration;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
-use crate::linking::log_budget::LogBudget;
+use crate::log_budget::LogBudget;
 use crate::network::probe;
 use crate::network::unauthenticated::UnauthenticatedPeers;
 

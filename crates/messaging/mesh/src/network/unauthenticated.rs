@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bellwether_protocol::carrying::is_stand_in;
 
-use crate::linking::log_budget::LogBudget;
+use crate::log_budget::LogBudget;
 
 /// Minimum time between two warnings.
 const WARN_EVERY: Duration = Duration::from_secs(10);

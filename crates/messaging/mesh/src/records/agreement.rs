@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use self::differences::{Differences, Taken, Transfer};
 pub use self::part::{Part, Parts};
 use super::listing::Listing;
-use crate::mesh::MemberSet;
+use crate::member_set::MemberSet;
 
 /// Interval of the ticks: how long nodes differ, within a small factor.
 pub const TICK: Duration = Duration::from_secs(1);

@@ -13,8 +13,8 @@ use quinn::Connection;
 use tokio::time::Instant;
 
 use super::Shared;
-use crate::linking::close::Close;
 use crate::linking::links::Link;
+use crate::network::close::Close;
 use crate::network::identity::certified_node;
 
 /// Time that an older epoch has to show that it is running before a newer one replaces it.

@@ -10,9 +10,9 @@ use bellwether_protocol::catch_up::{CatchUp, Fetched, History, Question};
 use bellwether_protocol::lane::Lane;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::feeds::reader::{MAX_HOLD, wait_for_capacity};
 use crate::feeds::replay::Replays;
 use crate::linking::questions::{Missing, NoAnswer, Subject};
+use crate::linking::reader::{MAX_HOLD, wait_for_capacity};
 use crate::mesh::Mesh;
 
 /// The history of a node in an instance.

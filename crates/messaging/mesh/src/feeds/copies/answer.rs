@@ -15,7 +15,7 @@ use super::find::{down_members, find_here};
 use super::holders::Holder;
 use crate::blocking::blocking;
 use crate::feeds::replay::{AnswerError, answer_with, finish, refuse};
-use crate::linking::control_stream::{self, ControlError};
+use crate::network::control_stream::{self, ControlError};
 use crate::shared::Shared;
 
 /// Priority of a stream with feeds to copy: below every feed on the lane, above replays. A copy must not delay live

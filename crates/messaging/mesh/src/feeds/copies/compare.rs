@@ -21,7 +21,7 @@ use super::find::{Found, find_copies, request};
 use super::follow::{FollowError, next_epoch, read_groups, receive_from_all};
 use super::kept::{KeepError, Kept};
 use crate::blocking::blocking;
-use crate::linking::control_stream::{self, ControlError};
+use crate::network::control_stream::{self, ControlError};
 use crate::shared::Shared;
 
 /// Time limit for a node to answer whether it has more. Until all nodes have answered, the ends of earlier epochs are

@@ -16,8 +16,8 @@ use super::find::{Found, Questions};
 use super::kept::{KeepError, Kept};
 use super::{Copies, find_copies, request};
 use crate::blocking::blocking;
-use crate::linking::control_stream::{self, ControlError};
 use crate::linking::dial::LinkError;
+use crate::network::control_stream::{self, ControlError};
 use crate::shared::Shared;
 
 /// Time after which a copy that was interrupted is continued.

@@ -16,7 +16,7 @@ use quinn::{SendStream, VarInt};
 use tokio::time::sleep;
 
 use crate::blocking::{READ_AGAIN_AFTER, read_feed, search_feed};
-use crate::linking::control_stream::ControlError;
+use crate::network::control_stream::ControlError;
 use crate::shared::Shared;
 
 /// Priority of the answer's stream, below every feed on the lane: a replay must not delay live messages.

@@ -16,12 +16,12 @@ use bellwether_protocol::replay::{ReplayCursor, ReplayReader, ReplayRequest, STI
 use quinn::{Connection, ReadError, ReadExactError, RecvStream, SendStream};
 use tokio::time::timeout;
 
-use super::turns::Turn;
 use super::{LocalFeed, Part, ReplayError, Replays};
-use crate::feeds::reader::{StreamError, read_preface};
-use crate::linking::control_stream;
 use crate::linking::dial::LinkError;
+use crate::linking::reader::{StreamError, read_preface};
+use crate::linking::turns::Turn;
 use crate::members::zones::{LOST, NOT_PASSED_ON};
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Time limit for each part of an answer, and for each sign of a long search. A peer that exceeds it counts as not

@@ -8,8 +8,8 @@ use bellwether_protocol::control::{Hello, MAX_HELLO, WIRE_VERSION};
 use bellwether_protocol::lane::Lane;
 use quinn::{Connection, RecvStream, SendStream};
 
-use crate::linking::close::{Close, is_given_up};
-use crate::linking::control_stream;
+use crate::network::close::{Close, is_given_up};
+use crate::network::control_stream;
 use crate::network::identity::certified_node;
 use crate::shared::Shared;
 

@@ -8,8 +8,8 @@ use bellwether_protocol::gossip_changes::LastMessage;
 use bellwether_protocol::lane::Lane;
 use quinn::RecvStream;
 
-use crate::feeds::reader::{self, StreamError};
-use crate::feeds::sources::Upstream;
+use crate::linking::reader::{self, StreamError};
+use crate::linking::sources::Upstream;
 use crate::members::membership::{self, GossipMessage, Received};
 use crate::shared::Shared;
 

@@ -15,11 +15,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::Session;
-use crate::feeds::writer::FeedWriter;
-use crate::linking::close::Close;
-use crate::linking::control_stream;
 use crate::linking::dial::LinkError;
 use crate::linking::links::Command;
+use crate::linking::writer::FeedWriter;
+use crate::network::close::Close;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Maximum number of pings in flight on one link. A further one counts as unanswered.

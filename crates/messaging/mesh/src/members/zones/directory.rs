@@ -15,10 +15,10 @@ use tokio::time::timeout;
 use super::way::request_on;
 use super::{Zones, next_result};
 use crate::feeds::replay::{AnswerError, finish};
-use crate::linking::close::Close;
-use crate::linking::control_stream;
 use crate::linking::inbound::Asker;
 use crate::members::membership::Gossip;
+use crate::network::close::Close;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Interval at which nodes of this zone are looked for that only other zones know.

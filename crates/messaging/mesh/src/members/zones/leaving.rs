@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use super::{Zones, next_result};
 use crate::feeds::replay::{AnswerError, finish};
-use crate::feeds::sources::Upstream;
-use crate::linking::control_stream;
+use crate::linking::sources::Upstream;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Interval at which the ends of the feeds are looked for.

@@ -12,10 +12,10 @@ use tokio::time::timeout;
 
 use super::offers::FIRST_OFFER;
 use super::{Zones, next_result};
-use crate::linking::close::Close;
 use crate::linking::dial::{Dialed, LinkError, exchange_hello, refusal};
 use crate::linking::inbound::{self, Asker};
 use crate::linking::session::LaneConnection;
+use crate::network::close::Close;
 use crate::shared::Shared;
 
 /// Time limit for the handshake and the welcome together.

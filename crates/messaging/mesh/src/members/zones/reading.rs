@@ -22,9 +22,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::relay::RelayState;
 use super::way::Way;
 use super::{Zones, next_result};
-use crate::feeds::reader::{MAX_HOLD, read_preface, wait_for_broker, wait_for_capacity};
-use crate::feeds::sources::SourceConnections;
-use crate::linking::control_stream;
+use crate::linking::reader::{MAX_HOLD, read_preface, wait_for_broker, wait_for_capacity};
+use crate::linking::sources::SourceConnections;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Number of bytes that are taken from a stream at once.

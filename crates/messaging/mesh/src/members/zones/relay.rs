@@ -20,7 +20,7 @@ use super::readers::Readers;
 use super::reading::{self, Inbox};
 use super::way::{Halves, Way};
 use super::{Zones, keeper, spawn_while_held};
-use crate::feeds::sources::SourceConnections;
+use crate::linking::sources::SourceConnections;
 use crate::shared::Shared;
 
 /// A line, and the members that its peer has last listed.

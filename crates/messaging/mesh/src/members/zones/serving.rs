@@ -23,8 +23,8 @@ use super::relay::Relay;
 use super::way::{Pipe, Way, decode_request, pass_on};
 use super::{Zones, directory, leaving};
 use crate::feeds::replay::{AnswerError, refuse};
-use crate::linking::close::Close;
 use crate::linking::inbound::Asker;
+use crate::network::close::Close;
 use crate::network::host::any_port_for;
 use crate::shared::Shared;
 

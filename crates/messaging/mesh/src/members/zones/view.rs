@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::remote::{RelayChoice, Remote};
 use super::{RemoteNode, Zones, next_result};
 use crate::feeds::replay::finish;
-use crate::linking::control_stream;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Interval at which the rules are applied; and before the first join.

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use super::line::ZoneLine;
 use super::relay::Relay;
 use super::serving;
-use crate::linking::control_stream;
+use crate::network::control_stream;
 use crate::shared::Shared;
 
 /// Code with which a relay resets a stream whose request has not reached its node. Nodes refuse requests with 0.

@@ -10,9 +10,9 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::tunnel::{OPEN_WITHIN, Role, TunnelStream};
-use crate::linking::inbound::{PendingHellos, PendingPermit};
-use crate::linking::log_budget::LogBudget;
+use crate::log_budget::LogBudget;
 use crate::network::host::{TcpConnection, TcpPort};
+use crate::network::pending::{PendingHellos, PendingPermit};
 use crate::shared::Shared;
 
 /// Pause after an error of the port, such as a lack of file descriptors.

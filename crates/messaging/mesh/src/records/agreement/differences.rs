@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_message::{Epoch, NodeId};
 
 use super::{Backoff, INTERVAL, Summary, TICK};
-use crate::mesh::MemberSet;
+use crate::member_set::MemberSet;
 
 /// Wait before a comparison with a node that has fewer records. Mostly that node only lacks some, and has taken them by then.
 const WAIT_FOR_FEWER: Duration = Duration::from_secs(3);

@@ -3,7 +3,7 @@
 use bellwether_message::{Instance, NodeId};
 use quinn::{Connection, ConnectionError, TransportErrorCode};
 
-use super::Shared;
+use crate::shared::Shared;
 
 impl Shared {
     /// Fails this node if a peer has got a feed up to a seq that this node has not reached. Only for what a peer says of its link:

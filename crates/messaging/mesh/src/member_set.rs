@@ -8,7 +8,7 @@ use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::member::{Member, MemberState};
 use tokio::sync::watch;
 
-use super::Mesh;
+use crate::mesh::Mesh;
 
 /// Members with their epochs. Cheap to clone.
 pub type MemberSet = Arc<BTreeSet<(NodeId, Epoch)>>;
@@ -64,7 +64,7 @@ impl Mesh {
         self.listed(&self.shared.living)
     }
 
-    pub(super) fn listed(&self, cached: &CachedMembers) -> MemberSet {
+    pub(crate) fn listed(&self, cached: &CachedMembers) -> MemberSet {
         match self.is_limited_to_zone {
             true => cached.select(&self.members()),
             false => cached.of(self.shared.all_members()),

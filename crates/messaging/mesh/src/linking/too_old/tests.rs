@@ -8,9 +8,9 @@ use bellwether_protocol::lane::Lane;
 use tokio::time::timeout;
 
 use super::*;
-use crate::linking::close::Close;
-use crate::linking::control_stream;
 use crate::mesh::MeshSettings;
+use crate::network::close::Close;
+use crate::network::control_stream;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::host::UdpSockets;
 use crate::network::identity::{COMMON_NAME, Identity};

@@ -7,9 +7,9 @@ use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::too_old::UPGRADE_STEP;
 use quinn::Connection;
 
-use super::Shared;
 use crate::mesh::Mesh;
 use crate::network::identity::{certified_features, certified_node};
+use crate::shared::Shared;
 
 impl Shared {
     /// Whether the node at the other end has to be refused for its release. Both ends of each link, and of each line between

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bellwether_protocol::member::{Member, MemberState, row_of};
 
-use crate::linking::log_budget::LogBudget;
+use crate::log_budget::LogBudget;
 
 /// Number of lines about troubles with members, and the time for which they must suffice.
 const BUDGET: (u32, Duration) = (20, Duration::from_secs(30));
@@ -26,7 +26,7 @@ impl MemberLog {
     }
 
     /// Says how many lines were left out, if that is due.
-    pub(super) fn tick(&self) {
+    pub(crate) fn tick(&self) {
         if let Some(lines) = self.0.take_left_out() {
             tracing::warn!(
                 lines,
@@ -36,7 +36,7 @@ impl MemberLog {
     }
 
     /// Logs the differences between two views, which are sorted by node id.
-    pub(super) fn on_changes(&self, before: &[Member], after: &[Member]) {
+    pub(crate) fn on_changes(&self, before: &[Member], after: &[Member]) {
         // Most rows are unchanged, and a large mesh that starts has hundreds of changes.
         let same = before.iter().zip(after).take_while(|(old, new)| old == new).count();
         let (before, after) = (

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bellwether_message::user_share::for_users;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::MAX_REPLAYS;
+use crate::feeds::replay::MAX_REPLAYS;
 
 /// The turns of one connection. Clones share them.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ impl Default for Turns {
 
 impl Turns {
     /// Waits in order. Cancel safe.
-    pub(super) async fn take(&self, is_for_user: bool) -> Turn {
+    pub(crate) async fn take(&self, is_for_user: bool) -> Turn {
         let mut permits = Vec::new();
         for semaphore in is_for_user.then_some(&self.of_users).into_iter().chain([&self.all]) {
             permits.extend(semaphore.clone().acquire_owned().await);
@@ -36,11 +36,11 @@ impl Turns {
 }
 
 /// The turn of one request.
-pub(super) struct Turn(Vec<OwnedSemaphorePermit>);
+pub(crate) struct Turn(Vec<OwnedSemaphorePermit>);
 
 impl Turn {
     /// Returns false if another replay waits for its turn, which it gets.
-    pub(super) fn extend(&mut self) -> bool {
+    pub(crate) fn extend(&mut self) -> bool {
         let take_again = |permit: OwnedSemaphorePermit| {
             let semaphore = permit.semaphore().clone();
             drop(permit);
@@ -56,7 +56,7 @@ mod tests {
     use std::pin::pin;
 
     use super::*;
-    use crate::feeds::reader::if_ready;
+    use crate::linking::reader::if_ready;
 
     #[test]
     fn users_leave_turns_to_others_and_give_theirs_to_users_that_wait() {

@@ -12,7 +12,7 @@ use bellwether_protocol::lane::Lane;
 use bytes::Bytes;
 use quinn::RecvStream;
 
-use crate::feeds::sources::Upstream;
+use crate::linking::sources::Upstream;
 use crate::members::zones::{LOST, NOT_PASSED_ON};
 use crate::shared::Shared;
 

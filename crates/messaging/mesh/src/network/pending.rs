@@ -47,7 +47,7 @@ impl PendingHellos {
     }
 
     /// Whether more than [`MAX_UNPROVEN`] connections are pending.
-    pub(super) fn is_under_pressure(&self) -> bool {
+    pub(crate) fn is_under_pressure(&self) -> bool {
         self.by_address.lock().values().sum::<usize>() > MAX_UNPROVEN
     }
 }
