@@ -3,4 +3,5 @@
 pub(crate) mod confirmation;
 pub(crate) mod copies;
 pub(crate) mod history;
+mod interest;
 pub(crate) mod replay;

@@ -7,42 +7,49 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 mod blocking;
+mod carrying;
 mod feeds;
+mod gossip;
+mod joining;
 mod linking;
+mod lives;
 mod log_budget;
 mod member_set;
 mod members;
 mod mesh;
 mod network;
+mod questions;
 pub mod records;
+mod serving;
 mod shared;
 mod stored_register;
 mod subscribing;
 mod supervisor;
 mod wakeup_schedule;
+mod zones;
 
 #[cfg(test)]
 mod testing;
 
 pub use self::blocking::{READ_AGAIN_AFTER, on_disk, on_thread};
+pub use self::carrying::TunnelFigures;
 pub use self::feeds::confirmation::Outcome;
 pub use self::feeds::copies::CopySettings;
 pub use self::feeds::history::{NodeHistory, StoredTrends, Stretch, TrendFeed};
 pub use self::feeds::replay::find_message;
+pub use self::joining::own_address::host_network;
 pub use self::linking::metrics::{GossipFigures, LaneFigures, LinkFigures};
-pub use self::linking::questions::{Asked, Missing, NoAnswer, Raw, Subject, Wire};
-pub use self::linking::work_stream::{WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
+pub use self::lives::{ForgetError, NoticeFiles};
 pub use self::member_set::MemberSet;
-pub use self::members::lives::{ForgetError, NoticeFiles};
-pub use self::members::own_address::host_network;
+pub use self::mesh::keys::MemberKeys;
 pub use self::mesh::{Mesh, MeshError, MeshSettings};
-pub use self::network::carrying::TunnelFigures;
 pub use self::network::endpoint::bind_second;
 pub use self::network::host::{SocketFactory, TcpConnection, TcpPort, UdpSockets};
 pub use self::network::identity::IdentityError;
-pub use self::network::keys::MemberKeys;
 pub use self::network::probe::{PathState, examine_path};
 pub use self::network::unauthenticated::UnauthenticatedPeers;
+pub use self::questions::work_stream::{WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
+pub use self::questions::{Asked, Missing, NoAnswer, Raw, Subject, Wire};
 pub use self::stored_register::{RegisterState, StoredRegister};
 pub use self::subscribing::resume_token::{ResumeToken, ResumeTokenError};
 pub use self::subscribing::subscription::{

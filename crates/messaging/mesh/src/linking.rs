@@ -2,18 +2,12 @@
 
 pub(crate) mod dial;
 pub(crate) mod dial_limits;
-pub(crate) mod inbound;
-#[cfg(test)]
-mod later_version;
 pub(crate) mod links;
 pub(crate) mod metrics;
-pub(crate) mod outbound;
-pub(crate) mod questions;
 pub(crate) mod reader;
 pub(crate) mod session;
 pub(crate) mod set_back;
 pub(crate) mod sources;
 pub(crate) mod too_old;
 pub(crate) mod turns;
-pub(crate) mod work_stream;
 pub(crate) mod writer;

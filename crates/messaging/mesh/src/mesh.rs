@@ -1,9 +1,9 @@
 //! A node's part of the mesh: combines identity, gossip, links and the roster.
 
 mod drain;
-mod interest;
-mod reach;
-mod sharing;
+pub(crate) mod keys;
+#[cfg(test)]
+mod later_version;
 mod start;
 
 use std::collections::BTreeMap;
@@ -29,9 +29,9 @@ use crate::feeds::copies;
 use crate::feeds::replay::{Replay, Replays};
 use crate::linking::metrics::{GossipFigures, LinkFigures};
 use crate::linking::session::Session;
-use crate::members::zones::ZONES_WITHIN;
 use crate::network::unauthenticated::UnauthenticatedPeers;
 use crate::shared::Shared;
+use crate::zones::ZONES_WITHIN;
 
 /// A node's part of the mesh. Cheap to clone.
 #[derive(Clone)]
@@ -259,7 +259,7 @@ impl Mesh {
     }
 
     /// The other members of all zones, except those that are down.
-    fn other_live_members(&self) -> Vec<NodeId> {
+    pub(crate) fn other_live_members(&self) -> Vec<NodeId> {
         let mut living: Vec<NodeId> = {
             let members = self.shared.all_members().borrow();
             let living = members

@@ -1,12 +1,10 @@
 //! What links are made of: sockets, QUIC endpoints, carriers, identities and keys.
 
-pub(crate) mod carrying;
 pub(crate) mod close;
 pub(crate) mod control_stream;
 pub(crate) mod endpoint;
 pub(crate) mod host;
 pub(crate) mod identity;
-pub(crate) mod keys;
 pub(crate) mod pending;
 pub(crate) mod probe;
 pub(crate) mod socket;

@@ -1,7 +1,5 @@
 //! State shared by all tasks of the mesh, and the steps that they have in common.
 
-mod admission;
-
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -27,30 +25,31 @@ use quinn::ConnectionError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
+use crate::carrying::{self, Carrying};
 use crate::feeds::copies::{self, Copies};
 use crate::feeds::history::NodeHistory;
+use crate::gossip::{Gossip, Received};
+use crate::joining::own_address::AddressKeeper;
+use crate::joining::{known_members, seeds};
 use crate::linking::dial_limits::DialLimits;
-use crate::linking::inbound;
 use crate::linking::links::Links;
 use crate::linking::metrics::GossipFigures;
-use crate::linking::questions::Answerers;
 use crate::linking::sources::SourceConnections;
-use crate::linking::work_stream::WorkStream;
+use crate::lives::Lives;
 use crate::member_set::CachedMembers;
 use crate::members::away::Absences;
 use crate::members::clocks::Clocks;
-use crate::members::lives::Lives;
 use crate::members::member_log::MemberLog;
-use crate::members::membership::{Gossip, Received};
-use crate::members::own_address::AddressKeeper;
-use crate::members::zones::{self, Zones};
-use crate::members::{known_members, seeds};
-use crate::network::carrying::{self, Carrying};
 use crate::network::close::is_for_good;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::unauthenticated::UnauthenticatedPeers;
+use crate::questions::Answerers;
+use crate::questions::work_stream::WorkStream;
+use crate::serving::admission::ReportedDuplicates;
+use crate::serving::inbound;
 use crate::supervisor::Supervisor;
 use crate::wakeup_schedule::WakeupSchedule;
+use crate::zones::{self, Zones};
 
 /// Interval at which the roster's rules are applied.
 const TICK: Duration = Duration::from_millis(200);
@@ -125,7 +124,7 @@ pub(crate) struct Shared {
     pub(crate) duplicates: Mutex<Duplicates>,
     /// Nodes that were refused for their release.
     pub(crate) too_old: Mutex<TooOld>,
-    pub(crate) reported_duplicates: OnceLock<admission::ReportedDuplicates>,
+    pub(crate) reported_duplicates: OnceLock<ReportedDuplicates>,
     pub(crate) started: Instant,
     pub(crate) wakeups: WakeupSchedule,
     pub(crate) has_joined: AtomicBool,
@@ -264,7 +263,7 @@ impl Shared {
     }
 
     /// Highest epoch of a node that is known from links.
-    fn known_epoch(&self, node: &NodeId) -> Option<Epoch> {
+    pub(crate) fn known_epoch(&self, node: &NodeId) -> Option<Epoch> {
         let in_view = self.roster.lock().known_epoch(node);
         in_view.max(self.sources.known_epoch(node))
     }

@@ -2,4 +2,5 @@
 
 pub(crate) mod catch_up;
 pub(crate) mod resume_token;
+mod sharing;
 pub(crate) mod subscription;

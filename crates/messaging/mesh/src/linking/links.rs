@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 pub(crate) use self::link::{Command, Link};
 use crate::linking::dial_limits::Distance;
-use crate::linking::outbound;
 use crate::linking::session::Session;
+use crate::serving::outbound;
 use crate::shared::Shared;
 
 /// Dials in a row that must lead back to this node before an address counts as its own. A balancer may choose it by chance.

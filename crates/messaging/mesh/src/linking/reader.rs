@@ -13,8 +13,8 @@ use bytes::Bytes;
 use quinn::RecvStream;
 
 use crate::linking::sources::Upstream;
-use crate::members::zones::{LOST, NOT_PASSED_ON};
 use crate::shared::Shared;
+use crate::zones::{LOST, NOT_PASSED_ON};
 
 /// Number of bytes that are taken at once while a stream brings more. It is small so that the capacity of the
 /// subscriptions' buffers is checked in between.

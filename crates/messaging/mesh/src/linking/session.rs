@@ -25,12 +25,12 @@ use crate::linking::dial::{Dialed, LinkError, dial};
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::{Command, Link};
 use crate::linking::metrics::{LaneFigures, LinkFigures};
-use crate::linking::questions::MAX_QUESTIONS;
 use crate::linking::turns::Turns;
 use crate::linking::writer::FeedWriter;
 use crate::members::away::state_in;
 use crate::network::close::Close;
 use crate::network::identity::certified_features;
+use crate::questions::MAX_QUESTIONS;
 use crate::shared::Shared;
 
 /// Shortest and longest delay between attempts to open a lane of a link that is up.

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::Mesh;
 use crate::linking::links::Command;
-use crate::members::zones;
 use crate::network::close::{Close, FOR_GOOD};
+use crate::zones;
 
 /// Interval at which a draining node checks whether its peers have everything.
 const DRAIN_POLL: Duration = Duration::from_millis(10);

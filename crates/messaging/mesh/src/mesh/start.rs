@@ -23,27 +23,27 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::Mesh;
+use crate::carrying::{self, Carrying};
 use crate::feeds::copies::{Copies, CopySettings};
 use crate::feeds::history::NodeHistory;
+use crate::gossip::{Gossip, GossipSettings, INBOX, Received, RoundTrips};
+use crate::joining::own_address::{AddressKeeper, host_network};
 use crate::linking::dial_limits::DialLimits;
 use crate::linking::links::{Links, send_gossip};
-use crate::linking::questions::Answerers;
-use crate::linking::work_stream::WorkStream;
+use crate::lives::{Lives, NoticeFiles};
 use crate::member_set::CachedMembers;
 use crate::members::away::Absences;
-use crate::members::lives::{Lives, NoticeFiles};
 use crate::members::member_log::MemberLog;
-use crate::members::membership::{Gossip, GossipSettings, INBOX, Received, RoundTrips};
-use crate::members::own_address::{AddressKeeper, host_network};
-use crate::members::zones::Zones;
-use crate::network::carrying::{self, Carrying};
 use crate::network::endpoint::{QuicEndpoints, may_linger};
 use crate::network::host::SocketFactory;
 use crate::network::identity::{Identity, IdentityError};
 use crate::network::unauthenticated::UnauthenticatedPeers;
+use crate::questions::Answerers;
+use crate::questions::work_stream::WorkStream;
 use crate::shared::Shared;
 use crate::supervisor::Supervisor;
 use crate::wakeup_schedule::WakeupSchedule;
+use crate::zones::Zones;
 
 /// A closed connection keeps its port for three probe time-outs: 3 s if it was still in its handshake.
 const LINGERS_FOR: Duration = Duration::from_secs(5);

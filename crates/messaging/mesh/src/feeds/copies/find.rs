@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use crate::blocking::blocking;
 use crate::linking::dial::LinkError;
-use crate::linking::questions::NoAnswer;
 use crate::network::control_stream::{self, ControlError};
+use crate::questions::NoAnswer;
 use crate::shared::Shared;
 
 /// Time limit for a node to report its copies. Copies of a node that exceeds it are not read.

@@ -17,8 +17,8 @@ use tokio::time::timeout;
 use super::trends::TRENDS;
 use super::{HANGS_AFTER, NodeHistory};
 use crate::feeds::replay::{AnswerError, answer_with, refuse};
-use crate::linking::questions::{NoAnswer, Raw, Subject};
 use crate::mesh::Mesh;
+use crate::questions::{NoAnswer, Raw, Subject};
 use crate::shared::Shared;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);

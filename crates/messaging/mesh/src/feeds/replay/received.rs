@@ -20,9 +20,9 @@ use super::{LocalFeed, Part, ReplayError, Replays};
 use crate::linking::dial::LinkError;
 use crate::linking::reader::{StreamError, read_preface};
 use crate::linking::turns::Turn;
-use crate::members::zones::{LOST, NOT_PASSED_ON};
 use crate::network::control_stream;
 use crate::shared::Shared;
+use crate::zones::{LOST, NOT_PASSED_ON};
 
 /// Time limit for each part of an answer, and for each sign of a long search. A peer that exceeds it counts as not
 /// asked. While live messages use up the whole link, no replay advances.

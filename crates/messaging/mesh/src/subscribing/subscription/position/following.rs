@@ -14,7 +14,7 @@ use bellwether_protocol::catch_up::begun_at;
 use bellwether_protocol::replay::plan::Fate;
 
 use super::{InstanceState, MAX_GONE, StreamPosition};
-use crate::members::lives::Absentee;
+use crate::lives::Absentee;
 use crate::mesh::Mesh;
 use crate::subscribing::resume_token::next_epoch;
 use crate::subscribing::subscription::{FeedPosition, Subscription};

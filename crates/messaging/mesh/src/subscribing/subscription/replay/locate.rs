@@ -10,7 +10,7 @@ use bellwether_protocol::life::EndedEpochs;
 use bellwether_protocol::replay::plan::{Absence, Availability, Coverage, Fate, Plan, Sighting, Standing, Told};
 
 use crate::feeds::copies::find_copies;
-use crate::members::lives::Absentee;
+use crate::lives::Absentee;
 use crate::mesh::Mesh;
 
 /// The node that reads an instance, and the questions that it has asked.
