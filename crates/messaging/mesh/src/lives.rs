@@ -293,10 +293,7 @@ impl Shared {
     /// Whoever follows the members looks at their lives again.
     fn on_notices_changed(&self) {
         self.lives.register.notify();
-        self.all_members().send_modify(|_| {});
-        if self.zones.is_some() {
-            self.members.send_modify(|_| {});
-        }
+        self.members.notify_watchers();
     }
 
     /// Replaces a notice about this node that it does not want: it is from an earlier epoch, or from behind a cut.
@@ -314,22 +311,20 @@ impl Shared {
 
     /// Stops listing the members that have stopped or are forgotten, and stops dialing the forgotten ones.
     fn drop_parted(self: &Arc<Self>) {
-        let mut missing = Vec::from_iter(self.known_members.lock().missing().cloned());
+        let mut missing = Vec::from_iter(self.members.remembered().missing().cloned());
         missing.retain(|far| far.zone.as_ref().is_some_and(|zone| self.is_zone_forgotten(zone)));
         for far in missing {
-            self.known_members.lock().forget(&far.node);
-            self.known_changed.send_replace(());
+            self.members.on_forgotten(&far.node);
         }
-        let remembered = self.known_members.lock().members().into_iter();
+        let remembered = self.members.remembered().members().into_iter();
         let mut known: BTreeSet<_> = remembered.map(|member| (member.node, member.epoch)).collect();
-        let members = self.members.borrow().clone();
+        let members = self.members.in_zone().clone();
         known.extend(members.iter().map(|member| (member.node.clone(), member.epoch)));
         for (node, epoch) in known {
             let (notice, row) = (self.lives.notice_of(&node), row_of(&members, &node));
             match Standing::of(row, notice.as_ref(), Some(epoch)).map(|standing| standing.life) {
                 Some(Life::Forgotten) => {
-                    self.known_members.lock().forget(&node);
-                    self.known_changed.send_replace(());
+                    self.members.on_forgotten(&node);
                     self.update(|roster, _| roster.forget(&node));
                     self.links.on_left_for_good(&node);
                 }
@@ -424,7 +419,7 @@ impl Mesh {
     /// Writes the rolls and the notices that are due, each if this node has the turn. Returns whether it has for the notices.
     fn act_as_registrar(&self) -> bool {
         let (shared, own) = (&self.shared, Some(&self.shared.own.node));
-        let (members, now) = (shared.members.borrow().clone(), shared.started.elapsed());
+        let (members, now) = (shared.members.in_zone().clone(), shared.started.elapsed());
         let (due, hosts) = {
             let (mut registrar, state) = (shared.lives.registrar.lock(), shared.lives.register.read());
             registrar.on_members(&members, &state.notices, now);
@@ -467,8 +462,8 @@ impl Mesh {
     /// Rows for the members that only the [listed lives](Self::listed_lives) have. None before the first join, when most are not found yet.
     pub fn unreached_members(&self) -> Vec<Member> {
         let mut hosts = self.unfound_known_hosts();
-        hosts.retain(|node, _| self.has_joined() && self.shared.roster.lock().is_running(node));
-        let members = self.shared.all_members().borrow().clone();
+        hosts.retain(|node, _| self.has_joined() && self.shared.members.roster().is_running(node));
+        let members = self.shared.members.all().clone();
         let without_row = hosts
             .into_values()
             .filter(|host| row_of(&members, &host.node).is_none());
@@ -515,7 +510,7 @@ impl Mesh {
     /// The [unfound hosts](Self::unfound_known_hosts) that gossip does not name either.
     fn unfound_silent_hosts(&self) -> BTreeMap<NodeId, KnownMember> {
         let mut hosts = self.unfound_known_hosts();
-        hosts.retain(|node, _| !self.shared.roster.lock().is_running(node));
+        hosts.retain(|node, _| !self.shared.members.roster().is_running(node));
         hosts
     }
 
@@ -527,7 +522,7 @@ impl Mesh {
         for host in hosts.values_mut().filter(|host| host.zone.is_none()) {
             host.zone = self.zone().cloned();
         }
-        let (members, lives) = (self.shared.all_members().borrow().clone(), &self.shared.lives);
+        let (members, lives) = (self.shared.members.all().clone(), &self.shared.lives);
         let mut all: Vec<MemberLife> = {
             let (registrar, state) = (lives.registrar.lock(), lives.register.read());
             let rows = members.iter().map(|row| &row.node);
@@ -548,7 +543,7 @@ impl Mesh {
                 .filter(|_| member.life.runs())
                 .unwrap_or_default();
         }
-        for member in all.iter_mut().filter(|_| self.shared.zones.is_some()) {
+        for member in all.iter_mut().filter(|_| self.shared.zone.is_some()) {
             member.zone = self.zone_of(&member.node).or(member.zone.take());
             let features = self.shared.in_other_zone(&member.node).and_then(|other| other.features);
             member.is_ephemeral |= features.is_some_and(|features| features.has(Feature::Ephemeral));
@@ -569,7 +564,7 @@ impl Mesh {
 
     /// Whether this node is the one of its zone that raises and ends alerts about the life of a member.
     pub fn reports_on(&self, member: &NodeId) -> bool {
-        let (members, lives) = (self.shared.members.borrow().clone(), &self.shared.lives);
+        let (members, lives) = (self.shared.members.in_zone().clone(), &self.shared.lives);
         let (registrar, state) = (lives.registrar.lock(), lives.register.read());
         let mut turns = registrar.turns(&members, &state.notices);
         turns.find(|node| *node != member) == Some(&self.shared.own.node)

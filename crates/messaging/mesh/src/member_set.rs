@@ -8,6 +8,7 @@ use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::member::{Member, MemberState};
 use tokio::sync::watch;
 
+use crate::members::Listed;
 use crate::mesh::Mesh;
 
 /// Members with their epochs. Cheap to clone.
@@ -40,7 +41,7 @@ impl CachedMembers {
     }
 
     /// `view` must be the same in each call.
-    fn of(&self, view: &watch::Sender<Vec<Member>>) -> MemberSet {
+    pub(crate) fn of(&self, view: &watch::Sender<Vec<Member>>) -> MemberSet {
         if let Some((seen, members)) = &*self.listed.lock()
             && matches!(seen.has_changed(), Ok(false))
         {
@@ -52,7 +53,7 @@ impl CachedMembers {
         members
     }
 
-    fn select(&self, members: &[Member]) -> MemberSet {
+    pub(crate) fn select(&self, members: &[Member]) -> MemberSet {
         let meant = members.iter().filter(|member| (self.is_meant)(member));
         Arc::new(meant.map(|member| (member.node.clone(), member.epoch)).collect())
     }
@@ -61,13 +62,14 @@ impl CachedMembers {
 impl Mesh {
     /// The [members](Self::members) that are not down.
     pub fn living(&self) -> MemberSet {
-        self.listed(&self.shared.living)
+        self.listed(Listed::Living)
     }
 
-    pub(crate) fn listed(&self, cached: &CachedMembers) -> MemberSet {
+    /// Those of the [members](Self::members) that meet a condition.
+    pub(crate) fn listed(&self, which: Listed) -> MemberSet {
         match self.is_limited_to_zone {
-            true => cached.select(&self.members()),
-            false => cached.of(self.shared.all_members()),
+            true => self.shared.members.select(which, &self.members()),
+            false => self.shared.members.listed(which),
         }
     }
 }

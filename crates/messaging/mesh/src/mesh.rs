@@ -19,9 +19,7 @@ use bellwether_protocol::copies::holders;
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::replay::{AppendedQuery, Query, ReplayRequest, ReplayStart};
-use bellwether_protocol::seed::SeedStatus;
 use bellwether_protocol::upstream::PastEpoch;
-use tokio::sync::watch;
 use tokio::time::Interval;
 
 pub use self::start::{MeshError, MeshSettings};
@@ -57,7 +55,7 @@ impl Mesh {
     #[must_use]
     pub fn in_scope(&self, scope: SubscriptionScope) -> Self {
         Self {
-            is_limited_to_zone: scope == SubscriptionScope::Zone && self.shared.zones.is_some(),
+            is_limited_to_zone: scope == SubscriptionScope::Zone && self.shared.zone.is_some(),
             ..self.clone()
         }
     }
@@ -73,7 +71,7 @@ impl Mesh {
 
     /// The membership view, this node and all zones included, sorted by node id.
     pub fn members(&self) -> Vec<Member> {
-        let mut members = self.shared.all_members().borrow().clone();
+        let mut members = self.shared.members.all().clone();
         members.retain(|member| self.sees(&member.node));
         members
     }
@@ -90,11 +88,6 @@ impl Mesh {
         let mut ranked = self.ranked_for(name);
         ranked.retain(|node| self.shared.in_other_zone(node).is_none());
         ranked
-    }
-
-    /// The membership view, as a receiver that is notified of changes.
-    pub fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
-        self.shared.all_members().subscribe()
     }
 
     /// Current epochs of other nodes whose feeds arrive here, sorted by node id. Some of them may be down.
@@ -207,17 +200,6 @@ impl Mesh {
         }
     }
 
-    /// Whether the first join is complete: this node is linked in both directions with every member, or has neither
-    /// seeds nor remembered members to wait for.
-    pub fn has_joined(&self) -> bool {
-        self.shared.has_joined()
-    }
-
-    /// The configured seeds, and why there is no link to them.
-    pub fn seeds(&self) -> Vec<SeedStatus> {
-        self.shared.seeds.lock().clone()
-    }
-
     /// Nodes that were refused in the last minutes because another node with their name is running, each with the
     /// address that it advertised.
     pub fn duplicates(&self) -> Vec<(NodeId, SocketAddr)> {
@@ -235,33 +217,15 @@ impl Mesh {
         Duration::from_secs(5) + self.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN)
     }
 
-    /// Waits until the first join is complete. Cancel safe.
-    pub async fn joined(&self) {
-        let mut members = self.watch_members();
-        while !self.has_joined() && members.changed().await.is_ok() {}
-    }
-
-    /// Whether this epoch of a node, or a later one, has left cleanly in the last minutes, and has not come back.
-    pub fn has_left(&self, node: &NodeId, epoch: Epoch) -> bool {
-        let node = node.clone();
-        self.shared.roster.lock().has_left(&Source { node, epoch })
-    }
-
-    /// Whether gossip names nodes that were never linked with this node. It does so after the first join, too, while a
-    /// large mesh starts all at once.
-    pub fn has_unlinked_nodes(&self) -> bool {
-        self.shared.roster.lock().has_unlinked_nodes()
-    }
-
     /// Address at which others dial this node.
     pub fn address(&self) -> SocketAddr {
-        self.shared.advertise()
+        self.shared.advertised.address()
     }
 
     /// The other members of all zones, except those that are down.
     pub(crate) fn other_live_members(&self) -> Vec<NodeId> {
         let mut living: Vec<NodeId> = {
-            let members = self.shared.all_members().borrow();
+            let members = self.shared.members.all();
             let living = members
                 .iter()
                 .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down));
@@ -276,12 +240,6 @@ impl Mesh {
     pub fn newer_epoch(&self) -> Option<Epoch> {
         let newer = self.shared.newer_epoch.load(Ordering::Acquire);
         (newer > 0).then_some(Epoch(newer))
-    }
-
-    /// Whether this node has not been linked with all nodes of a mesh yet. Unlike [`has_joined`](Self::has_joined),
-    /// this does not depend on seeds.
-    pub fn is_newcomer(&self) -> bool {
-        self.shared.is_newcomer()
     }
 
     /// Whether the slowest live link has capacity for one more message of the instance: less than half of the backlog

@@ -1,5 +1,6 @@
 //! What links are made of: sockets, QUIC endpoints, carriers, identities and keys.
 
+pub(crate) mod advertised;
 pub(crate) mod close;
 pub(crate) mod control_stream;
 pub(crate) mod endpoint;

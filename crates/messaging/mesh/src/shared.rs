@@ -3,22 +3,20 @@
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
-use bellwether_message::{Epoch, Instance, KeyRing, NodeId, Source};
+use bellwether_message::{Epoch, Instance, KeyRing, NodeId, Source, ZoneName};
 use bellwether_protocol::conflict::Duplicates;
 use bellwether_protocol::feature::Features;
-use bellwether_protocol::known_members::KnownMembers;
 use bellwether_protocol::link_problem::{DialFailure, LinkProblem};
-use bellwether_protocol::member::{Member, MemberState, presence, row_of};
-use bellwether_protocol::own_address::{NoAddress, OWN_HOST_NAME};
+use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::own_address::OWN_HOST_NAME;
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_protocol::roster::Roster;
-use bellwether_protocol::seed::SeedStatus;
 use bellwether_protocol::too_old::TooOld;
 use bellwether_protocol::upstream::Upstreams;
 use quinn::ConnectionError;
@@ -36,10 +34,8 @@ use crate::linking::links::Links;
 use crate::linking::metrics::GossipFigures;
 use crate::linking::sources::SourceConnections;
 use crate::lives::Lives;
-use crate::member_set::CachedMembers;
-use crate::members::away::Absences;
-use crate::members::clocks::Clocks;
-use crate::members::member_log::MemberLog;
+use crate::members::{Members, TICK};
+use crate::network::advertised::Advertised;
 use crate::network::close::is_for_good;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::unauthenticated::UnauthenticatedPeers;
@@ -51,8 +47,6 @@ use crate::supervisor::Supervisor;
 use crate::wakeup_schedule::WakeupSchedule;
 use crate::zones::{self, Zones};
 
-/// Interval at which the roster's rules are applied.
-const TICK: Duration = Duration::from_millis(200);
 /// Number of ticks after which the members are compared with the members last published, and links with the nodes to
 /// dial, even if the roster has not changed. In a mesh of a hundred, that is most of the work of a tick.
 const TICKS_PER_CHECK: u32 = 5;
@@ -73,9 +67,9 @@ pub(crate) struct Shared {
     /// The keyring. It is replaced as a whole, and by one caller at a time.
     pub(crate) keyring: watch::Sender<Arc<KeyRing>>,
     pub(crate) replacing_keyring: Mutex<()>,
-    /// The address at which others dial this node. It changes with the host's network.
-    pub(crate) advertise: watch::Sender<SocketAddr>,
-    pub(crate) address_problem: Mutex<Option<NoAddress>>,
+    pub(crate) zone: Option<ZoneName>,
+    pub(crate) advertised: Advertised,
+    pub(crate) members: Members,
     pub(crate) endpoints: QuicEndpoints,
     pub(crate) broker: Broker,
     pub(crate) sources: Upstreams<SourceConnections>,
@@ -100,25 +94,7 @@ pub(crate) struct Shared {
     pub(crate) work_streams: Option<mpsc::Sender<WorkStream>>,
     /// The parts of this node that answer the questions of others.
     pub(crate) answerers: Answerers,
-    /// Hold the lock briefly, and never while accessing a link.
-    pub(crate) roster: Mutex<Roster>,
-    /// The roster's members, as last published. Members of other zones are not among them.
-    pub(crate) members: watch::Sender<Vec<Member>>,
-    pub(crate) living: CachedMembers,
-    pub(crate) linked: CachedMembers,
-    pub(crate) linked_one_way: CachedMembers,
-    pub(crate) member_log: MemberLog,
-    /// The state of the seeds when they were last checked, in the order of the configuration.
-    pub(crate) seeds: Mutex<Vec<SeedStatus>>,
-    /// No other lock is taken while it is held.
-    pub(crate) known_members: Mutex<KnownMembers>,
     pub(crate) lives: Lives,
-    pub(crate) absences: Absences,
-    pub(crate) clocks: Mutex<Clocks>,
-    /// Notified when the known members may have changed.
-    pub(crate) known_changed: watch::Sender<()>,
-    /// Whether the coming stop is for good, so that this node and its members forget each other.
-    pub(crate) leaves_for_good: AtomicBool,
     /// Set once this node has begun to close its links, for its stop.
     pub(crate) is_leaving: AtomicBool,
     pub(crate) duplicates: Mutex<Duplicates>,
@@ -127,11 +103,6 @@ pub(crate) struct Shared {
     pub(crate) reported_duplicates: OnceLock<ReportedDuplicates>,
     pub(crate) started: Instant,
     pub(crate) wakeups: WakeupSchedule,
-    pub(crate) has_joined: AtomicBool,
-    /// Whether this node has no seed but itself.
-    pub(crate) has_no_seed: AtomicBool,
-    /// See [`Mesh::is_first_to_start`](crate::Mesh::is_first_to_start).
-    pub(crate) is_first_to_start: AtomicBool,
     /// Highest epoch of this node that a peer knows, if it is newer than the present one; otherwise 0.
     pub(crate) newer_epoch: AtomicU64,
 }
@@ -146,8 +117,8 @@ impl Shared {
         let (shared, watched) = (self.clone(), gossip.clone());
         self.supervisor.spawn_forever("gossip", async move {
             let on_change = |live| shared.update(|roster, now| roster.on_gossip(live, now));
-            let members = || shared.members.borrow().iter().map(|member| member.address).collect();
-            let reason = watched.run(shared.advertise.subscribe(), members, on_change).await;
+            let members = || shared.members.in_zone().iter().map(|member| member.address).collect();
+            let reason = watched.run(shared.advertised.watch(), members, on_change).await;
             shared.supervisor.fail(reason);
         });
         let shared = self.clone();
@@ -169,11 +140,6 @@ impl Shared {
         supervisor.spawn_forever("own address", address.run(self.clone()));
     }
 
-    /// The address at which others dial this node at present.
-    pub(crate) fn advertise(&self) -> SocketAddr {
-        *self.advertise.borrow()
-    }
-
     /// Applies the roster's rules. If `checks_links` is true, also stops links that are no longer needed.
     /// `delay`: how late this call is.
     fn tick(self: &Arc<Self>, delay: Duration, checks_links: bool) {
@@ -190,14 +156,19 @@ impl Shared {
             }
         });
         removed.iter().for_each(|source| self.sources.expire(source));
-        self.member_log.tick();
-        for (member, from_here) in one_way.into_iter().filter(|_| self.member_log.allows()) {
+        self.members.tick_log();
+        for (member, from_here) in one_way.into_iter().filter(|_| self.members.may_log_trouble()) {
             let reason = self.one_way_problem(&member, from_here);
             tracing::warn!(%member, reason, "a member is linked in one direction only");
         }
         let Some(targets) = targets else { return };
         let wanted: HashSet<SocketAddr> = targets.into_values().collect();
-        let members = self.members.borrow().iter().map(|member| member.node.clone()).collect();
+        let members = self
+            .members
+            .in_zone()
+            .iter()
+            .map(|member| member.node.clone())
+            .collect();
         self.links.prune(&wanted, &members);
     }
 
@@ -205,58 +176,37 @@ impl Shared {
     fn one_way_problem(&self, member: &NodeId, from_here: bool) -> Option<String> {
         let is_meant = |known: &&Member| known.node == *member;
         // The members must not stay borrowed while a link is asked.
-        let address = self.members.borrow().iter().find(is_meant)?.address;
+        let address = self.members.in_zone().iter().find(is_meant)?.address;
         let failure = match from_here {
             true => self.links.failure(address).unwrap_or(DialFailure::NoAnswer),
             false => DialFailure::NotDialedBack,
         };
-        Some(LinkProblem::of_member(address, &failure, self.advertise(), &self.cluster).text)
+        Some(LinkProblem::of_member(address, &failure, self.advertised.address(), &self.cluster).text)
     }
 
     /// Passes an event to the roster, publishes changes of the membership view, dials the nodes that the roster names,
     /// and pings its suspects.
     pub(crate) fn update(self: &Arc<Self>, event: impl FnOnce(&mut Roster, Duration)) {
-        let (to_dial, pings, is_joined) = {
-            let (mut roster, now) = (self.roster.lock(), self.started.elapsed());
-            event(&mut roster, now);
-            // A node in a zone also waits for the other zones.
-            let is_joined = !self.has_joined() && self.zones.is_none() && roster.is_joined(now);
-            let has_changed = roster.take_changed() || is_joined;
-            (has_changed.then(|| roster.to_dial()), roster.take_pings(), is_joined)
-        };
-        if is_joined {
-            self.has_joined.store(true, Ordering::Release);
-        }
+        let applied = self.members.apply(event);
         let is_stopping = self.supervisor.is_stopping();
-        for node in pings.into_iter().filter(|_| !is_stopping) {
+        for node in applied.to_ping.into_iter().filter(|_| !is_stopping) {
             let shared = self.clone();
             self.supervisor.spawn("ping", async move { shared.ping(node).await });
         }
-        let Some(to_dial) = to_dial else { return };
-        self.members.send_if_modified(|known| {
-            // Only read now: of two updates at the same time, the last one has to publish the newest view.
-            let members = self.roster.lock().members();
-            let changed = *known != members || is_joined;
-            if changed {
-                self.member_log.on_changes(known, &members);
-                *known = members;
-            }
-            // Also without a change: a link to a node that is gone may have ended only now.
-            self.broker.update_seats(|peer| presence(known, peer));
-            changed
-        });
+        let Some(to_dial) = applied.to_dial else { return };
+        self.members.publish(applied.completes_join, &self.broker);
         for (node, address, is_running) in to_dial.into_iter().filter(|_| !is_stopping) {
             self.links.ensure(self, &node, address, is_running);
         }
     }
 
     async fn ping(self: &Arc<Self>, node: NodeId) {
-        let epoch = self.roster.lock().known_epoch(&node);
+        let epoch = self.members.roster().known_epoch(&node);
         let Some(source) = epoch.map(|epoch| Source { node, epoch }) else {
             return;
         };
         let round_trip = self.links.round_trip(&source.node);
-        self.roster.lock().on_round_trip(&source, round_trip);
+        self.members.on_round_trip(&source, round_trip);
         if self.links.ping(&source, PING_WITHIN + round_trip).await == Some(true) {
             self.update(|roster, now| roster.on_pong(&source, now));
         }
@@ -264,7 +214,7 @@ impl Shared {
 
     /// Highest epoch of a node that is known from links.
     pub(crate) fn known_epoch(&self, node: &NodeId) -> Option<Epoch> {
-        let in_view = self.roster.lock().known_epoch(node);
+        let in_view = self.members.roster().known_epoch(node);
         in_view.max(self.sources.known_epoch(node))
     }
 
@@ -278,40 +228,13 @@ impl Shared {
     pub(crate) fn on_left(self: &Arc<Self>, source: &Source, reason: Option<&ConnectionError>) {
         self.lives.on_left(source, reason.is_some_and(is_for_good));
         self.update(|roster, _| roster.on_left(source));
-        self.known_members.lock().on_left(source);
+        self.members.remember_left(source);
         if reason.is_some_and(is_for_good) {
-            self.known_members.lock().forget(&source.node);
+            self.members.forget_remembered(&source.node);
             self.links.on_left_for_good(&source.node);
         }
         self.sources.end(source);
         self.confirmations.send_replace(());
-    }
-
-    /// Completes the first join, because there is no other node to wait for.
-    pub(crate) fn mark_joined(&self) {
-        if !self.has_joined.swap(true, Ordering::AcqRel) {
-            self.all_members().send_modify(|_| {});
-            if self.zones.is_some() {
-                self.members.send_modify(|_| {});
-            }
-        }
-    }
-
-    /// Whether this node is no longer a newcomer: it was linked with another, or is the first of its mesh.
-    pub(crate) fn is_established(&self) -> bool {
-        self.has_joined() || self.roster.lock().has_been_linked()
-    }
-
-    pub(crate) fn has_joined(&self) -> bool {
-        self.has_joined.load(Ordering::Acquire)
-    }
-
-    /// Whether this node has not been linked with all nodes of a mesh yet. Unlike [`has_joined`](Self::has_joined),
-    /// this does not depend on seeds.
-    pub(crate) fn is_newcomer(&self) -> bool {
-        // A node may be the only one of its zone.
-        let knows_other_zones = self.zones.is_some() && self.all_members().borrow().len() > 1 && self.is_alone();
-        !self.roster.lock().is_joined(self.started.elapsed()) && !knows_other_zones
     }
 
     /// Whether other nodes keep copies of the feeds of an instance.
@@ -335,33 +258,9 @@ impl Shared {
         }
     }
 
-    /// Whether any member of this zone fulfils a condition. This node is one, too.
-    pub(crate) fn has_member(&self, is_meant: impl Fn(&Member) -> bool) -> bool {
-        self.members.borrow().iter().any(is_meant)
-    }
-
-    /// The members that fulfil a condition, sorted by node id. This node is one, too.
-    pub(crate) fn members_where(&self, is_meant: impl Fn(&Member) -> bool) -> Vec<NodeId> {
-        let members = self.members.borrow();
-        let meant = members.iter().filter(|member| is_meant(member));
-        meant.map(|member| member.node.clone()).collect()
-    }
-
-    pub(crate) fn node_at(&self, address: SocketAddr) -> Option<NodeId> {
-        self.members
-            .borrow()
-            .iter()
-            .find(|member| member.address == address)
-            .map(|member| member.node.clone())
-    }
-
-    /// The address that a member advertises.
-    pub(crate) fn address_of(&self, node: &NodeId) -> Option<SocketAddr> {
-        row_of(&self.members.borrow(), node).map(|member| member.address)
-    }
-
     pub(crate) fn is_linked_to(&self, address: SocketAddr) -> bool {
-        self.has_member(|member| member.state != MemberState::Own && member.address == address && member.outbound)
+        self.members
+            .any(|member| member.state != MemberState::Own && member.address == address && member.outbound)
             || self.links.is_alias(address)
             || self
                 .links
@@ -371,8 +270,9 @@ impl Shared {
     }
 
     pub(crate) fn is_linked_from(&self, address: SocketAddr) -> bool {
-        let node = self.node_at(address).or_else(|| self.links.node_at(address));
-        self.has_member(|member| member.inbound && Some(&member.node) == node.as_ref())
+        let node = self.members.node_at(address).or_else(|| self.links.node_at(address));
+        self.members
+            .any(|member| member.inbound && Some(&member.node) == node.as_ref())
     }
 
     /// Whether an address was dialed for a link lately, and is in another zone.
@@ -382,17 +282,12 @@ impl Shared {
     }
 
     pub(crate) fn is_own_address(&self, address: SocketAddr) -> bool {
-        let own = self.advertise();
+        let own = self.advertised.address();
         let is_own_name = address == (OWN_HOST_NAME, own.port()).into() && !own.ip().is_loopback();
         address == own
             || is_own_name
             || self.endpoints.listen().contains(&address)
             || self.links.is_own_address(address)
-    }
-
-    /// See [`Roster::doubts_itself`].
-    pub(crate) fn doubts_itself(&self) -> bool {
-        self.roster.lock().doubts_itself(self.started.elapsed())
     }
 
     /// Like [`timeout`], for a step of a new connection. A node that is served late waits longer: the answer may have arrived
@@ -405,15 +300,10 @@ impl Shared {
                 return Some(ended);
             }
             // After a pause, this task may run before the roster's.
-            if began.elapsed() < within + TICK && !self.doubts_itself() {
+            if began.elapsed() < within + TICK && !self.members.doubts_itself() {
                 break;
             }
         }
         None
-    }
-
-    /// Whether this node knows no other that is up.
-    pub(crate) fn is_alone(&self) -> bool {
-        !self.has_member(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
     }
 }

@@ -30,7 +30,7 @@ use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, NodeId, Source, ZoneName};
 use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
-use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::member::MemberState;
 use bellwether_protocol::zones::{Directory, relays};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, watch};
@@ -56,9 +56,7 @@ use crate::shared::Shared;
 pub(crate) struct Zones {
     /// The zone of this node.
     pub(crate) own: ZoneName,
-    /// The members of all zones, as last published.
-    pub(crate) members: watch::Sender<Vec<Member>>,
-    /// The members of other zones among them.
+    /// The members of other zones, as last published.
     others: Mutex<BTreeMap<NodeId, RemoteNode>>,
     remotes: Mutex<BTreeMap<ZoneName, Arc<Remote>>>,
     /// Notified when sources of other zones were attached to the broker.
@@ -103,10 +101,9 @@ pub(crate) struct RemoteNode {
 }
 
 impl Zones {
-    pub(crate) fn new(own: ZoneName, own_member: Member) -> Self {
+    pub(crate) fn new(own: ZoneName) -> Self {
         Self {
             own,
-            members: watch::Sender::new(vec![own_member]),
             others: Mutex::default(),
             remotes: Mutex::default(),
             attached: watch::Sender::default(),
@@ -171,36 +168,25 @@ impl Shared {
 
     /// The zone of the node at the other end of a connection, if both have one and it is another one.
     pub(crate) fn other_zone_of(&self, connection: &Connection) -> Option<ZoneName> {
-        let own = &self.zones.as_ref()?.own;
+        let own = self.zone.as_ref()?;
         certified_zone(connection).filter(|theirs| theirs != own)
     }
 
     /// Whether both ends of a connection are in the same zone. Two nodes without a zone are not.
     pub(crate) fn shares_zone(&self, connection: &Connection) -> bool {
-        let zones = self.zones.as_ref();
-        zones.is_some_and(|zones| certified_zone(connection).as_ref() == Some(&zones.own))
+        self.zone.is_some() && certified_zone(connection) == self.zone
     }
 
     /// Chooses up to `count` of the `members` of one zone as its ends of the lines with `other`.
     fn relays<'a>(&self, other: &ZoneName, members: impl IntoIterator<Item = &'a NodeId>, count: usize) -> Vec<NodeId> {
         self.lives.servers_first(relays(other, members, usize::MAX), count)
     }
-
-    /// The members of all zones.
-    pub(crate) fn all_members(&self) -> &watch::Sender<Vec<Member>> {
-        self.zones.as_ref().map_or(&self.members, |zones| &zones.members)
-    }
-
-    /// Whether a node is a member, in this zone or in another.
-    pub(crate) fn is_member_in_any_zone(&self, node: &NodeId) -> bool {
-        self.all_members().borrow().iter().any(|member| member.node == *node)
-    }
 }
 
 impl Mesh {
     /// The zone of this node, if it has one.
     pub fn zone(&self) -> Option<&ZoneName> {
-        self.shared.zones.as_ref().map(|zones| &zones.own)
+        self.shared.zone.as_ref()
     }
 
     /// The zone of a member. `None` if it has none, or this node has none.
@@ -209,7 +195,7 @@ impl Mesh {
         match self.shared.in_other_zone(node) {
             Some(other) => Some(other.remote.zone.clone()),
             None if view::is_in_zone(&self.shared, node) => Some(own.clone()),
-            None if self.shared.has_member(|member| member.node == *node) => None,
+            None if self.shared.members.any(|member| member.node == *node) => None,
             None => self.shared.enrolled_zone(node).filter(|zone| zone != own),
         }
     }
@@ -262,16 +248,6 @@ impl Mesh {
             .is_some_and(|zones| !zones.remotes.lock().contains_key(zone))
     }
 
-    /// The members with which this node is linked itself, this node included: all but those of other zones.
-    pub fn zone_members(&self) -> Vec<Member> {
-        self.shared.members.borrow().clone()
-    }
-
-    /// The [members of this zone](Self::zone_members), as a receiver that is notified of changes.
-    pub fn watch_zone_members(&self) -> watch::Receiver<Vec<Member>> {
-        self.shared.members.subscribe()
-    }
-
     /// Running members without a zone, if this node has one. They exchange no messages through relays.
     pub fn members_without_zone(&self) -> Vec<NodeId> {
         if self.zone().is_none() {
@@ -279,7 +255,8 @@ impl Mesh {
         }
         let mut linked = self
             .shared
-            .members_where(|member| member.state == MemberState::Alive && member.inbound);
+            .members
+            .names_where(|member| member.state == MemberState::Alive && member.inbound);
         linked.retain(|node| !view::is_in_zone(&self.shared, node));
         linked
     }

@@ -54,7 +54,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, mut address: SocketAddr, mut por
 }
 
 fn admit(shared: &Arc<Shared>, pending: &Arc<PendingHellos>, tcp: Box<dyn TcpConnection>, from: SocketAddr) {
-    let is_of_member = shared.has_member(|member| member.address.ip() == from.ip())
+    let is_of_member = shared.members.any(|member| member.address.ip() == from.ip())
         || shared.carrying.switch.reaches(|guest| guest.origin.ip() == from.ip());
     let Some(permit) = pending.try_acquire(from.ip(), is_of_member) else {
         return shared.unauthenticated.record(from, "too_many");

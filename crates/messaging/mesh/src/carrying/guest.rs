@@ -55,7 +55,7 @@ async fn open<'a>(shared: &'a Shared, entrance: &Entrance, lane: Lane) -> io::Re
     let mut stream = connect(shared, entrance).await?;
     if lane == Lane::Urgent {
         // As for links, only a seed may lead to a node that is not known by its name.
-        if !shared.has_seed_at(address) && !shared.has_member(|member| member.node == stream.node) {
+        if !shared.members.has_seed_at(address) && !shared.members.any(|member| member.node == stream.node) {
             return Err(io::Error::other("the node there is not of this mesh"));
         }
         if !carrying.keeper.lock().openings.on_answer(entrance, &stream.node) {

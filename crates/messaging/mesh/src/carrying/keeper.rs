@@ -108,7 +108,7 @@ pub(crate) fn tick(shared: &Arc<Shared>) {
         carrying
             .switch
             .close(|tunnel| tunnel.role == Role::Carrier && !wanted.contains(&tunnel.far.origin));
-        if !wanted.is_empty() && shared.doubts_itself() && !shared.is_alone() {
+        if !wanted.is_empty() && shared.members.doubts_itself() && !shared.members.is_alone() {
             return;
         }
     }
@@ -127,7 +127,8 @@ async fn attempt(shared: Arc<Shared>, entrance: Entrance) {
         tracing::debug!(%address, %err, "no tunnel");
     }
     let (mut keeper, now) = (shared.carrying.keeper.lock(), shared.started.elapsed());
-    let is_urgent = shared.is_alone() || keeper.need.exists(now) || keeper.carriers.values().any(|at| *at == address);
+    let is_urgent =
+        shared.members.is_alone() || keeper.need.exists(now) || keeper.carriers.values().any(|at| *at == address);
     // What looks like a balancer may be a forwarded port, which never leads to another carrier.
     keeper
         .openings
@@ -139,7 +140,7 @@ impl Keeper {
         if shared.endpoints.has_carried_connections() {
             self.need.on_use(now);
         }
-        let roster = shared.roster.lock();
+        let roster = shared.members.roster();
         self.carriers.retain(|node, _| roster.is_member(node));
         self.carried.retain(|node, _| roster.is_member(node));
         self.need.on_links(
@@ -158,11 +159,15 @@ impl Keeper {
 
     /// Each running carrier, at each seed that has led to a carrier with another address.
     fn behind_balancers(&self, shared: &Shared) -> Vec<Entrance> {
-        let runs = |node: &&NodeId| shared.has_member(|row| row.node == **node && row.state != MemberState::Down);
+        let runs = |node: &&NodeId| {
+            shared
+                .members
+                .any(|row| row.node == **node && row.state != MemberState::Down)
+        };
         let mut entrances = Vec::new();
         for address in shared.carrying.switch.forwarded_addresses() {
             let carriers = self.carriers.keys().take(MAX_CARRIERS).filter(runs).cloned().map(Some);
-            if shared.has_seed_at(address) {
+            if shared.members.has_seed_at(address) {
                 entrances.extend(carriers.map(|carrier| Entrance { address, carrier }));
             }
         }
@@ -179,7 +184,7 @@ impl Keeper {
                     Some(DialFailure::NoAnswer | DialFailure::NoSocket(_))
                 )
         };
-        let seeds = Vec::from_iter(shared.seeds.lock().iter().flat_map(|seed| &seed.addresses).copied());
+        let seeds = shared.members.seed_addresses();
         let answered = self.openings.answered().filter(|address| seeds.contains(address));
         let carriers = self.carriers.values().copied().take(MAX_CARRIERS).chain(answered);
         let carriers = carriers.filter(|address| self.need.exists(now) || is_silent(address));

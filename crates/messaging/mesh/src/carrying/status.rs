@@ -57,7 +57,7 @@ impl Mesh {
             };
             BTreeMap::from_iter(keeper.carriers.keys().map(|node| (node.clone(), is_carried(node))))
         };
-        links.retain(|node, _| self.shared.has_member(|row| row.node == *node && row.inbound));
+        links.retain(|node, _| self.shared.members.any(|row| row.node == *node && row.inbound));
         links
     }
 
@@ -68,7 +68,7 @@ impl Mesh {
         for member in members {
             // Links are not remembered over a restart, nor for longer than their members are listed.
             let remembered = || {
-                let is_listed = shared.has_member(|row| row.node == *member);
+                let is_listed = shared.members.any(|row| row.node == *member);
                 shared
                     .lives
                     .carriers_of(&shared.own.node)
@@ -82,7 +82,7 @@ impl Mesh {
         }
         let is_alive =
             |row: &Member| carriers.contains(&row.node) && matches!(row.state, MemberState::Own | MemberState::Alive);
-        if carriers.is_empty() || shared.has_member(is_alive) {
+        if carriers.is_empty() || shared.members.any(is_alive) {
             return Vec::new();
         }
         let mut lost = self.lives();

@@ -167,7 +167,7 @@ impl Mesh {
 
 /// Returns the outcome at a peer; `None` while it is open.
 fn current_outcome(shared: &Shared, instance: Instance, seq: u64, peer: &Source) -> Option<Outcome> {
-    if shared.roster.lock().is_epoch_over(peer) {
+    if shared.members.roster().is_epoch_over(peer) {
         return Some(Outcome::Lost);
     }
     let session = shared.links.to_node(&peer.node)?;

@@ -29,14 +29,13 @@ use bellwether_protocol::replay::ReplayStart;
 use bellwether_store::{CopyMetrics, Disk, FeedLog, layout};
 use tokio::sync::{Notify, Semaphore, watch};
 
+pub(crate) use self::answer::answer;
+pub(crate) use self::find::find_copies;
 use self::find::request;
 use self::holders::Holders;
 use self::kept::Kept;
 use crate::feeds::confirmation::Outcome;
 use crate::shared::Shared;
-
-pub(crate) use self::answer::answer;
-pub(crate) use self::find::find_copies;
 
 /// Maximum number of streams on one connection for copies: one for each instance, one for each that is restored,
 /// [`MAX_HISTORIES`], and short questions. Further streams wait.
@@ -321,7 +320,7 @@ fn holders_of(shared: &Shared, writer: &NodeId, candidates: &[NodeId], count: us
 
 /// The living members that can keep copies, this node included. One that stops keeps its copies for its return.
 fn candidates(shared: &Shared) -> Vec<NodeId> {
-    let members = shared.members.borrow().clone();
+    let members = shared.members.in_zone().clone();
     let staying = members.into_iter().filter(|member| {
         let life = shared.lives.of(member);
         life.is_some_and(|life| life.runs() && life.stays()) && !shared.lives.is_ephemeral(&member.node)

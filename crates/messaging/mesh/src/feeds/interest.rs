@@ -19,7 +19,7 @@ impl Mesh {
     pub(crate) fn availability(&self, node: &NodeId, instance: Instance, patterns: &[Pattern]) -> Availability {
         let is_it = |member: &&Member| member.node == *node;
         // The members must not stay borrowed while a link is asked.
-        let member = self.shared.all_members().borrow().iter().find(is_it).cloned();
+        let member = self.shared.members.all().iter().find(is_it).cloned();
         let Some(member) = member.filter(|_| self.sees(node)) else {
             return Availability::Unknown;
         };
@@ -100,7 +100,7 @@ impl Mesh {
             let mut theirs = sessions.iter().filter(|session| session.peer.node == *node);
             theirs.any(|session| session.is_interest_known())
         };
-        self.shared.members_where(is_living).iter().all(is_known)
+        self.shared.members.names_where(is_living).iter().all(is_known)
     }
 
     /// Known nodes that have not confirmed to send everything that matches the patterns. Nodes that are down are left
@@ -140,7 +140,9 @@ impl Mesh {
     }
 
     fn alive_members(&self) -> Vec<NodeId> {
-        self.shared.members_where(|member| member.state == MemberState::Alive)
+        self.shared
+            .members
+            .names_where(|member| member.state == MemberState::Alive)
     }
 
     fn has_confirmed_all(&self, node: &NodeId, instance: Instance) -> bool {

@@ -101,9 +101,11 @@ impl AddressKeeper {
         let mut ticks = shared.wakeups.interval(CHECK_INTERVAL);
         for tick in (0..CHECKS_PER_SEARCH).cycle() {
             ticks.tick().await;
-            let had_problem = shared.address_problem.lock().is_some();
+            let had_problem = shared.advertised.problem().is_some();
             let mut problem = self.gone(is_advertised_here);
-            let is_dialed = shared.has_member(|member| member.state != MemberState::Own && member.inbound);
+            let is_dialed = shared
+                .members
+                .any(|member| member.state != MemberState::Own && member.inbound);
             // Nodes on the same host also dial a node on loopback.
             let may_be_misplaced = tick == 0 && (!is_dialed || self.is_on_loopback());
             if !self.settings.are_fixed() && (had_problem || problem.is_some() || may_be_misplaced) {
@@ -118,11 +120,11 @@ impl AddressKeeper {
             if had_problem && problem.is_none() {
                 shared.dial_all_now();
             }
-            shared.set_address_problem(problem);
+            shared.advertised.set_problem(problem);
             let address = shared
                 .carrying
                 .address_to_advertise(&shared.own.node, shared.started.elapsed());
-            if address != shared.advertise() {
+            if address != shared.advertised.address() {
                 match address == self.current.advertise {
                     true => tracing::info!(%address, "no other node has this node's address any more"),
                     false => tracing::info!(%address, "another node has this node's address: advertising a stand-in"),
@@ -148,13 +150,8 @@ impl AddressKeeper {
 
     /// Chooses the addresses again, and moves the node if they are others.
     fn search(&mut self, shared: &Arc<Shared>) -> Result<(), NoAddress> {
-        let seeds: Vec<SocketAddr> = shared
-            .seeds
-            .lock()
-            .iter()
-            .flat_map(|seed| seed.addresses.clone())
-            .collect();
-        let members = shared.known_members.lock().members();
+        let seeds = shared.members.seed_addresses();
+        let members = shared.members.remembered().members();
         // The sockets cannot test a port on which this node listens at all addresses. Only its own dials can.
         let OwnAddresses { listen, advertise } = self.current;
         let is_untested = |to: SocketAddr| {
@@ -162,7 +159,7 @@ impl AddressKeeper {
             is_taken && to.ip() != advertise.ip() && !shared.endpoints.has_reached_itself_at(to)
         };
         let network = read_network(&*self.sockets, &seeds, &members, is_untested);
-        let needs_route = network.routes.is_empty() && (!seeds.is_empty() || shared.expects_members());
+        let needs_route = network.routes.is_empty() && (!seeds.is_empty() || shared.members.expects_any());
         let chosen = match self.settings.choose(&network, Some(self.current)) {
             // Loopback is enough for a node whose mesh is on this host.
             Err(NoAddress::NoNetwork) if !needs_route => return Ok(()),
@@ -189,7 +186,7 @@ impl AddressKeeper {
 impl Shared {
     /// Has the other nodes dial this node at another address.
     fn advertise_anew(self: &Arc<Self>, address: SocketAddr) {
-        self.advertise.send_replace(address);
+        self.advertised.replace(address);
         self.update(|roster, now| roster.on_moved(address, now));
         // Peers learn the address from the hello of a link. Links from the listening port have not been closed.
         for session in self.links.sessions() {
@@ -201,20 +198,9 @@ impl Shared {
         self.dial_all_now();
     }
 
-    /// Records why other hosts cannot reach this node, and logs a change.
-    pub(crate) fn set_address_problem(&self, problem: Option<NoAddress>) {
-        if std::mem::replace(&mut *self.address_problem.lock(), problem.clone()) == problem {
-            return;
-        }
-        match problem {
-            Some(problem) => tracing::error!(reason = %problem, "other hosts cannot reach this node"),
-            None => tracing::info!(address = %self.advertise(), "other hosts can reach this node again"),
-        }
-    }
-
     /// Ends the waits between dials: their failures say nothing about the host's present network.
     fn dial_all_now(&self) {
-        self.known_members.lock().begin_again(self.started.elapsed());
+        self.members.dial_remembered_again();
         self.links.dial_all_now();
     }
 }
@@ -222,6 +208,6 @@ impl Shared {
 impl Mesh {
     /// Why other hosts cannot reach this node at its [address](Self::address), if this host shows that.
     pub fn address_problem(&self) -> Option<NoAddress> {
-        self.shared.address_problem.lock().clone()
+        self.shared.advertised.problem()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_protocol::feature::Feature;
@@ -58,7 +57,7 @@ pub(crate) async fn look_up(name: String) -> Result<Vec<SocketAddr>, String> {
 /// Gossips with addresses without a link, and reports why they have none.
 fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     let now = shared.started.elapsed();
-    let is_alone = shared.is_alone();
+    let is_alone = shared.members.is_alone();
     let is_own = |address| shared.is_own_address(address);
     let contact = |address| {
         if is_own(address) {
@@ -76,8 +75,8 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     };
     let (mut status, mut due_in_log) = (Vec::new(), Vec::new());
     for seed in &mut *seeds {
-        let mut problem = seed.problem(contact, shared.advertise(), &shared.cluster, now);
-        if shared.zones.is_some() {
+        let mut problem = seed.problem(contact, shared.advertised.address(), &shared.cluster, now);
+        if shared.zone.is_some() {
             problem = problem.map(LinkProblem::between_zones);
         }
         if let Some(problem) = &problem
@@ -88,7 +87,7 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
         }
         status.push(SeedStatus::new(seed, problem));
     }
-    *shared.seeds.lock() = status;
+    shared.members.set_seeds(status);
     // Only now, so that whoever reads the line finds the reason in readiness, too.
     for (seed, reason) in due_in_log {
         tracing::warn!(seed, %reason, "cannot join through a seed; will keep trying");
@@ -104,26 +103,20 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
         .iter_mut()
         .filter_map(|seed| (!seed.is_this_node(is_own, now)).then_some(()));
     let has_no_seed = others.count() == 0;
-    shared.has_no_seed.store(has_no_seed, Ordering::Release);
+    shared.members.set_has_no_seed(has_no_seed);
     // A node that has been found gets the time for an ordinary join.
-    let is_found = !is_alone || shared.all_members().borrow().len() > 1;
+    let is_found = !is_alone || shared.members.all().len() > 1;
     let waits = shared.may_replace_seed() && now < if is_found { 2 * FOUND_WITHIN } else { FOUND_WITHIN };
-    if has_no_seed && !shared.expects_members() && !waits {
+    if has_no_seed && !shared.members.expects_any() && !waits {
         // This node has no seed but itself, so there is no other node to wait for.
-        shared.mark_joined();
+        shared.members.mark_joined();
     }
 }
 
 impl Shared {
-    /// Whether one of the seeds has this address.
-    pub(crate) fn has_seed_at(&self, address: SocketAddr) -> bool {
-        self.seeds.lock().iter().any(|seed| seed.addresses.contains(&address))
-    }
-
     /// Whether this node is its only seed, and its disk may be new.
     fn may_replace_seed(&self) -> bool {
-        let is_own_seed = self.has_no_seed.load(Ordering::Acquire) && !self.seeds.lock().is_empty();
-        is_own_seed && self.features.has(Feature::FirstJoin) && !self.lives.had_stopped_cleanly
+        self.members.is_own_only_seed() && self.features.has(Feature::FirstJoin) && !self.lives.had_stopped_cleanly
     }
 }
 

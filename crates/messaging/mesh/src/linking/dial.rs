@@ -112,12 +112,12 @@ async fn connect(
     mut dial: Dial<'_>,
 ) -> Result<Connection, LinkError> {
     let name = Identity::server_name(node);
-    if shared.doubts_itself() {
+    if shared.members.doubts_itself() {
         dial.take_longest();
     }
     let begun = Instant::now();
     let (endpoints, round_trip) = (&shared.endpoints, shared.dial_limits.busy_round_trip());
-    let is_in_crowd = lane == Lane::Urgent && shared.roster.lock().is_crowd();
+    let is_in_crowd = lane == Lane::Urgent && shared.members.roster().is_crowd();
     if is_in_crowd && node.is_some() {
         dial.expect_crowd(link.distance());
     }
@@ -194,10 +194,10 @@ pub(crate) async fn exchange_hello(
         cluster: shared.cluster.clone(),
         node: shared.own.node.to_string(),
         epoch: shared.own.epoch.0,
-        advertise: shared.advertise().to_string(),
+        advertise: shared.advertised.address().to_string(),
         link,
         lane: lane as u8,
-        joined: shared.is_established(),
+        joined: shared.members.is_established(),
         program_version: shared.program_version.clone(),
     };
     control_stream::write(&mut send, &hello).await?;

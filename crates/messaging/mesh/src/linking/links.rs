@@ -75,7 +75,7 @@ impl Links {
         }
         let is_up = table.link_to(node).is_some();
         // A member that is down may have had this node's address.
-        if !is_up && address != shared.advertise() && !table.is_own(address) {
+        if !is_up && address != shared.advertised.address() && !table.is_own(address) {
             let (link, inbox) = Link::new(address, Some(node.clone()));
             link.expect(node, is_running);
             table.add(shared, (link, inbox));
@@ -370,25 +370,25 @@ pub(crate) fn send_gossip(shared: &Arc<Shared>, to: SocketAddr, message: Vec<u8>
     }
     // Gossip keeps epochs for minutes after their end. Their addresses are not dialed any more, unless another node is
     // expected there.
-    let has_ended = |owner: &Source| shared.roster.lock().has_ended(owner);
-    let is_of_seed = || shared.seeds.lock().iter().any(|seed| seed.addresses.contains(&to));
-    let is_expected = || is_of_seed() || shared.node_at(to).is_some();
+    let has_ended = |owner: &Source| shared.members.roster().has_ended(owner);
+    let is_of_seed = || shared.members.has_seed_at(to);
+    let is_expected = || is_of_seed() || shared.members.node_at(to).is_some();
     let owners = owners();
     if !owners.is_empty() && owners.iter().all(has_ended) && !is_expected() {
         return;
     }
     // Gossip also tries epochs that have been silent since it has heard of them.
-    let is_silent = |owner: &Source| !shared.roster.lock().is_running(&owner.node);
+    let is_silent = |owner: &Source| !shared.members.roster().is_running(&owner.node);
     let is_unlikely = !owners.is_empty() && owners.iter().all(is_silent) && !is_of_seed();
     let mut table = shared.links.table.lock();
-    if to == shared.advertise() || table.is_own(to) {
+    if to == shared.advertised.address() || table.is_own(to) {
         return;
     }
     let link = match table.by_address.get(&to) {
         Some(link) => link.clone(),
         None => {
             // The address may be a further one of a member that already has a link.
-            let node = shared.node_at(to).or_else(|| table.aliases.get(&to).cloned());
+            let node = shared.members.node_at(to).or_else(|| table.aliases.get(&to).cloned());
             let other = node.and_then(|node| table.link_to(&node).cloned());
             other.unwrap_or_else(|| {
                 let (link, inbox) = Link::new(to, None);

@@ -262,7 +262,7 @@ impl Session {
             let state = state_in(members, &self.peer.node);
             matches!(state, Some(MemberState::Suspect | MemberState::Down))
         };
-        let (limits, mut members) = (&shared.dial_limits, shared.all_members().subscribe());
+        let (limits, mut members) = (&shared.dial_limits, shared.members.watch_all());
         loop {
             let was_silent = is_silent(&members.borrow());
             // Cannot fail, because `shared` owns the sender.
@@ -305,7 +305,7 @@ impl Session {
             }
             // A balancer leads each lane to any node, whose certificate then has the wrong name.
             if matches!(dialed, Err(LinkError::Connection(_)))
-                && let Some(advertised) = shared.address_of(&self.peer.node)
+                && let Some(advertised) = shared.members.address_of(&self.peer.node)
                 && advertised != self.link.address
             {
                 dialed = dial(advertised).await;

@@ -65,7 +65,9 @@ impl Shared {
         let upstream = match lane {
             Lane::Urgent => {
                 let before = self.sources.known_epoch(&source.node);
-                let upstream = self.sources.accept_link_in(scope, source, link, self.has_joined())?;
+                let upstream = self
+                    .sources
+                    .accept_link_in(scope, source, link, self.members.has_joined())?;
                 if before.is_some_and(|before| before < source.epoch) {
                     self.confirmations.send_replace(());
                 }

@@ -27,7 +27,7 @@ impl Shared {
     /// Records that a node is refused for its release.
     pub(crate) fn on_too_old(&self, node: &NodeId) {
         let is_new = self.too_old.lock().on_refused(node, self.started.elapsed());
-        if is_new && self.member_log.allows() {
+        if is_new && self.members.may_log_trouble() {
             tracing::error!(peer = %node, remedy = UPGRADE_STEP, "refused a node of a release before 0.9.0");
         }
     }
@@ -46,7 +46,7 @@ impl Mesh {
     /// mesh, and so cannot tell what has become of any member.
     pub fn is_alone_among_too_old(&self) -> bool {
         let is_other = |member: &Member| !matches!(member.state, MemberState::Own | MemberState::Down);
-        let has_company = self.shared.all_members().borrow().iter().any(is_other);
+        let has_company = self.shared.members.all().iter().any(is_other);
         !has_company && !self.too_old().is_empty()
     }
 }

@@ -40,7 +40,7 @@ impl Mesh {
                 .is_none_or(|lost| now.since(lost.since) < KEEP_DOWN),
             _ => time > uptime && !fate.has_ended_before(now.before(time)),
         };
-        let has_left = self.shared.roster.lock().has_left_since(uptime.saturating_sub(time));
+        let has_left = self.shared.members.roster().has_left_since(uptime.saturating_sub(time));
         has_left || uptime < KEEP_DOWN && self.absentees([]).into_iter().any(is_unseen)
     }
 
@@ -51,7 +51,7 @@ impl Mesh {
         let mut unreached = Vec::from_iter(hosts.into_values().map(|host| (host.node, host.epoch)));
         unreached.extend(self.unlinked().into_iter().map(|other| (other.node, other.epoch)));
         let lacks_zone =
-            !self.is_limited_to_zone && self.shared.known_members.lock().missing().any(|of| of.zone.is_some());
+            !self.is_limited_to_zone && self.shared.members.remembered().missing().any(|of| of.zone.is_some());
         if lacks_zone {
             // Only two members of a zone are remembered, and its roll may not be written yet.
             let far = self.shared.sources.all().into_iter().filter(|far| far.is_relayed);
@@ -60,7 +60,7 @@ impl Mesh {
         let mut nodes = BTreeSet::from_iter(further);
         nodes.extend(unreached.iter().map(|(node, _)| node.clone()));
         nodes.extend(self.with_notice(|life| life != Life::Forgotten));
-        for member in self.shared.all_members().borrow().iter() {
+        for member in self.shared.members.all().iter() {
             match member.state {
                 MemberState::Down => nodes.insert(member.node.clone()),
                 _ => nodes.remove(&member.node),
@@ -115,7 +115,7 @@ impl Mesh {
         if !self.sees(node) || self.is_limited_to_zone && is_far {
             return None;
         }
-        let row = row_of(&shared.all_members().borrow(), node).cloned();
+        let row = row_of(&shared.members.all(), node).cloned();
         let seen_end = match &upstream {
             Some(upstream) => upstream.gone_at().map(|at| (upstream.source.epoch, at)),
             None => past.map(|past| (past.source.epoch, past.ended_at)),

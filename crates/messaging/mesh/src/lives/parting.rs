@@ -281,7 +281,7 @@ impl Mesh {
         let member = self.lives().into_iter().find(|member| member.node == *node);
         // A remembered member has no life if it has left, or is of another zone.
         let remembered = || {
-            let mut known = self.shared.known_members.lock().members().into_iter();
+            let mut known = self.shared.members.remembered().members().into_iter();
             known.find(|known| known.node == *node).map(MemberLife::remembered)
         };
         let unknown = || ForgetError::Unknown { node: node.clone() };

@@ -30,7 +30,7 @@ impl Mesh {
 
     /// The nodes of this zone that run, as their gossip shows, and with which a link is missing in either direction.
     pub fn unlinked(&self) -> Vec<Unlinked> {
-        let mut unlinked = self.shared.roster.lock().unlinked();
+        let mut unlinked = self.shared.members.roster().unlinked();
         unlinked.retain(|other| self.shared.in_other_zone(&other.node).is_none());
         unlinked
     }
@@ -68,8 +68,8 @@ impl Mesh {
 
     /// Whether this node knows other nodes, and all of them are down or missing.
     pub fn is_cut_off(&self) -> bool {
-        let is_missing_any = self.shared.known_members.lock().missing().next().is_some();
-        let members = self.shared.all_members().borrow();
+        let is_missing_any = self.shared.members.remembered().missing().next().is_some();
+        let members = self.shared.members.all();
         let is_away = |member: &Member| matches!(member.state, MemberState::Own | MemberState::Down);
         members.iter().all(is_away) && (members.len() > 1 || is_missing_any)
     }
@@ -81,12 +81,6 @@ impl Mesh {
             && self.with_failed_lanes(self.zone_members()).iter().any(is_one_way)
     }
 
-    /// Whether a link from any member of this zone is up.
-    pub fn is_dialed(&self) -> bool {
-        self.shared
-            .has_member(|row| row.state != MemberState::Own && row.inbound)
-    }
-
     /// Notified when the [unreached](Self::unreached) nodes change, when [`is_cut_off`](Self::is_cut_off) changes, and when subscriptions
     /// have caught up with a node.
     pub fn watch_reach(&self) -> watch::Receiver<()> {
@@ -95,7 +89,7 @@ impl Mesh {
 
     /// Notifies the [watchers](Self::watch_reach) of changes. Never returns.
     pub(crate) async fn announce_reach(self) {
-        let (mut members, mut remembered) = (self.watch_members(), self.shared.known_changed.subscribe());
+        let (mut members, mut remembered) = (self.watch_members(), self.watch_known_members());
         let mut before = None;
         loop {
             members.mark_unchanged();

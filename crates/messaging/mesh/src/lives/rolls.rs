@@ -100,13 +100,13 @@ impl Mesh {
         let shared = &self.shared;
         let mut hosts = Vec::from_iter(
             shared
-                .known_members
-                .lock()
+                .members
+                .remembered()
                 .missing()
                 .filter(|of| remembered(of))
                 .cloned(),
         );
-        let members = shared.all_members().borrow();
+        let members = shared.members.all();
         let is_unfound =
             |host: &KnownMember| row_of(&members, &host.node).is_none_or(|row| row.state == MemberState::Down);
         hosts.retain(is_unfound);
@@ -175,7 +175,7 @@ impl Mesh {
                 reached_by: hub.zone.clone(),
             });
         }
-        let mut remembered = shared.known_members.lock().members();
+        let mut remembered = shared.members.remembered().members();
         remembered.extend(
             shared
                 .lives

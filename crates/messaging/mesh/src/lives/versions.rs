@@ -16,7 +16,7 @@ impl Mesh {
                 .filter(|_| known.node == *node && known.epoch == epoch)
         };
         let listed = || {
-            let members = shared.all_members().borrow();
+            let members = shared.members.all();
             let member = members
                 .iter()
                 .find(|member| member.node == *node && member.epoch == epoch);
@@ -40,6 +40,6 @@ impl Mesh {
                     .get(node)
                     .and_then(|entry| of_known(&entry.host))
             })
-            .or_else(|| shared.known_members.lock().members().iter().find_map(of_known))
+            .or_else(|| shared.members.remembered().members().iter().find_map(of_known))
     }
 }

@@ -9,8 +9,8 @@ use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::member::{Member, MemberState, row_of};
 
+use super::Members;
 use crate::mesh::Mesh;
-use crate::shared::Shared;
 
 /// A node that is no member any more may be restarting for this long, so requests that need it still wait.
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const NOTE_EVERY: Duration = Duration::from_secs(1);
 
 /// The [absent](Mesh::absent_lives) nodes, each with its last epoch and the uptime at which that was noted.
 #[derive(Debug, Default)]
-pub(crate) struct Absences(Mutex<BTreeMap<NodeId, (Epoch, Duration)>>);
+pub(super) struct Absences(Mutex<BTreeMap<NodeId, (Epoch, Duration)>>);
 
 impl Absences {
     fn note(&self, absent: impl IntoIterator<Item = (NodeId, Epoch)>, now: Duration) {
@@ -43,10 +43,10 @@ pub(crate) fn state_in(members: &[Member], node: &NodeId) -> Option<MemberState>
     Some(row_of(members, node)?.state)
 }
 
-impl Shared {
+impl Members {
     /// See [`Mesh::is_away`].
     pub(crate) fn is_away(&self, node: &NodeId) -> bool {
-        let state = state_in(&self.all_members().borrow(), node);
+        let state = state_in(&self.all(), node);
         match state {
             Some(state) => state == MemberState::Down,
             None => self.absences.is_lasting(node, self.started.elapsed()),
@@ -55,7 +55,7 @@ impl Shared {
 
     /// See [`Mesh::unless_away`].
     pub(crate) async fn unless_away<T>(&self, node: &NodeId, waiting: impl Future<Output = T>) -> Option<T> {
-        let mut members = self.all_members().subscribe();
+        let mut members = self.watch_all();
         if self.is_away(node) {
             return None;
         }
@@ -69,18 +69,23 @@ impl Shared {
             () = found_away => None,
         }
     }
+
+    /// Notes which nodes are [absent](Mesh::absent_lives) now, each with its last epoch.
+    pub(crate) fn note_absent(&self, absent: impl IntoIterator<Item = (NodeId, Epoch)>) {
+        self.absences.note(absent, self.started.elapsed());
+    }
 }
 
 impl Mesh {
     /// Whether a node of any zone is known to be away: it is down, or has been gone for longer than a restart takes. A node
     /// that is suspect or unknown is not.
     pub fn is_away(&self, node: &NodeId) -> bool {
-        self.shared.is_away(node)
+        self.shared.members.is_away(node)
     }
 
     /// Waits for something that needs a node. `None` if that node [is away](Self::is_away), and as soon as it is found down.
     pub fn unless_away<T>(&self, node: &NodeId, waiting: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
-        self.shared.unless_away(node, waiting)
+        self.shared.members.unless_away(node, waiting)
     }
 
     /// Notes since when nodes are gone. Never returns.
@@ -89,7 +94,7 @@ impl Mesh {
         loop {
             ticks.tick().await;
             let absent = self.absent_lives().into_iter().map(|gone| (gone.node, gone.epoch));
-            self.shared.absences.note(absent, self.uptime());
+            self.shared.members.note_absent(absent);
             self.tick_clocks();
         }
     }

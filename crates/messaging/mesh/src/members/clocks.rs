@@ -25,7 +25,7 @@ const NOTICED_WITHIN: usize = 20;
 
 /// What a node knows of the clocks of the mesh.
 #[derive(Debug, Default)]
-pub(crate) struct Clocks {
+pub(super) struct Clocks {
     /// The earliest and the latest clock of other nodes, counted back to the start of this node.
     others: Option<RangeInclusive<Timestamp>>,
     /// The last [`NOTICED_WITHIN`] ticks by the earliest clock, the oldest first.
@@ -52,12 +52,12 @@ impl Mesh {
     /// Records what the earliest and the latest clock of some other nodes show now.
     pub fn on_clocks_compared(&self, earliest: Timestamp, latest: Timestamp) {
         let uptime = self.uptime();
-        self.shared.clocks.lock().others = Some(earliest.before(uptime)..=latest.before(uptime));
+        self.shared.members.clocks.lock().others = Some(earliest.before(uptime)..=latest.before(uptime));
     }
 
     /// Call this once a second.
     pub(crate) fn tick_clocks(&self) {
-        let (now, ticks) = (self.earliest_now(), &mut self.shared.clocks.lock().ticks);
+        let (now, ticks) = (self.earliest_now(), &mut self.shared.members.clocks.lock().ticks);
         if ticks.len() == NOTICED_WITHIN {
             ticks.pop_front();
         }
@@ -73,13 +73,13 @@ impl Mesh {
     /// The present moment, by the earliest clock.
     pub(crate) fn earliest_now(&self) -> Moment {
         let own = self.own_now();
-        let time = *self.shared.clocks.lock().range(own).start();
+        let time = *self.shared.members.clocks.lock().range(own).start();
         Moment { time, ..own }
     }
 
     /// A recent moment, by the earliest clock, at which all members were running that count as alive now.
     pub(crate) fn settled(&self) -> Option<Moment> {
-        let (now, tick) = (self.earliest_now(), *self.shared.clocks.lock().ticks.front()?);
+        let (now, tick) = (self.earliest_now(), *self.shared.members.clocks.lock().ticks.front()?);
         let time = tick.time.min(now.time.before(now.uptime.saturating_sub(tick.uptime)));
         Some(Moment { time, ..tick })
     }
@@ -87,13 +87,13 @@ impl Mesh {
     /// How far this node's clock is behind the latest.
     pub(crate) fn clock_behind(&self) -> Duration {
         let own = self.own_now();
-        self.shared.clocks.lock().range(own).end().since(own.time)
+        self.shared.members.clocks.lock().range(own).end().since(own.time)
     }
 
     /// Whether all clocks that this node knows show about the same time.
     pub(crate) fn do_clocks_agree(&self) -> bool {
         let own = self.own_now();
-        let range = self.shared.clocks.lock().range(own);
+        let range = self.shared.members.clocks.lock().range(own);
         range.end().since(*range.start()) <= AGREE_WITHIN
     }
 

@@ -11,7 +11,7 @@ const BUDGET: (u32, Duration) = (20, Duration::from_secs(30));
 
 /// Logs each member that joins, restarts or leaves, and troubles with members within a budget.
 #[derive(Debug)]
-pub(crate) struct MemberLog(LogBudget);
+pub(super) struct MemberLog(LogBudget);
 
 impl Default for MemberLog {
     fn default() -> Self {
@@ -21,12 +21,12 @@ impl Default for MemberLog {
 
 impl MemberLog {
     /// Whether a line about a trouble with a member may be written.
-    pub(crate) fn allows(&self) -> bool {
+    pub(super) fn allows(&self) -> bool {
         self.0.allows()
     }
 
     /// Says how many lines were left out, if that is due.
-    pub(crate) fn tick(&self) {
+    pub(super) fn tick(&self) {
         if let Some(lines) = self.0.take_left_out() {
             tracing::warn!(
                 lines,
@@ -36,7 +36,7 @@ impl MemberLog {
     }
 
     /// Logs the differences between two views, which are sorted by node id.
-    pub(crate) fn on_changes(&self, before: &[Member], after: &[Member]) {
+    pub(super) fn on_changes(&self, before: &[Member], after: &[Member]) {
         // Most rows are unchanged, and a large mesh that starts has hundreds of changes.
         let same = before.iter().zip(after).take_while(|(old, new)| old == new).count();
         let (before, after) = (

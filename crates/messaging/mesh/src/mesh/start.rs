@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,9 +31,8 @@ use crate::joining::own_address::{AddressKeeper, host_network};
 use crate::linking::dial_limits::DialLimits;
 use crate::linking::links::{Links, send_gossip};
 use crate::lives::{Lives, NoticeFiles};
-use crate::member_set::CachedMembers;
-use crate::members::away::Absences;
-use crate::members::member_log::MemberLog;
+use crate::members::{FirstView, Members};
+use crate::network::advertised::Advertised;
 use crate::network::endpoint::{QuicEndpoints, may_linger};
 use crate::network::host::SocketFactory;
 use crate::network::identity::{Identity, IdentityError};
@@ -179,7 +178,7 @@ impl Mesh {
             let (gossip_inbox, inbox) = mpsc::channel(INBOX);
             let network = (endpoints, advertise, sockets, unauthenticated, wakeups);
             let shared = Arc::new(new_shared(settings, broker, supervisor, network, gossip_inbox));
-            shared.set_address_problem(address_problem);
+            shared.advertised.set_problem(address_problem);
             let gossip = GossipSettings {
                 own,
                 advertise,
@@ -241,8 +240,7 @@ fn new_shared(
     gossip_inbox: mpsc::Sender<Received>,
 ) -> Shared {
     let (own, features) = (Source::clone(broker.source()), settings.features());
-    let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
-    let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
+    let remembered = KnownMembers::new(own.node.clone(), settings.known_members);
     let own_member = member::own_member(&own, advertise, &settings.program_version);
     let sources = match settings.zone {
         Some(_) => {
@@ -252,53 +250,53 @@ fn new_shared(
         None => Upstreams::new(broker.clone()),
     };
     let place = (settings.zone.clone(), settings.domain);
+    let lives = Lives::open(&own_member, features, place, settings.notices);
+    let zones = settings.zone.clone().map(|zone| Arc::new(Zones::new(zone)));
+    let links = Links::default();
+    let carrying = Carrying::new(&own, advertise, sockets);
+    let copies = settings.copies.map(|copies| Copies::open(copies, &own.node));
+    let answerers = Answerers::default();
+    let first_view = FirstView {
+        roster: Roster::new(own_member.clone(), settings.gossip_interval * SETTLE_INTERVALS),
+        remembered,
+        has_seeds: !settings.seeds.is_empty(),
+        has_zone: settings.zone.is_some(),
+    };
+    // Only now, so that a slow disk does not use up the time limits of the first join.
+    let started = Instant::now();
     Shared {
-        lives: Lives::open(&own_member, features, place, settings.notices),
+        lives,
+        members: Members::new(own_member, first_view, started),
+        zone: settings.zone,
         cluster: settings.cluster,
         features,
         program_version: settings.program_version,
         keyring: watch::Sender::new(settings.keyring),
         replacing_keyring: Mutex::default(),
-        advertise: watch::Sender::new(advertise),
-        address_problem: Mutex::default(),
+        advertised: Advertised::new(advertise),
         endpoints,
         sources,
-        zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
+        zones,
         confirmations: watch::Sender::default(),
         reach_changed: watch::Sender::default(),
         broker,
-        links: Links::default(),
-        carrying: Carrying::new(&own, advertise, sockets),
+        links,
+        carrying,
         dial_limits: DialLimits::default(),
-        copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
+        copies,
         history: settings.history,
         supervisor,
         unauthenticated,
         gossip_inbox,
         gossip: Mutex::default(),
         work_streams: settings.work_streams,
-        answerers: Answerers::default(),
-        absences: Absences::default(),
-        clocks: Mutex::default(),
-        members: watch::Sender::new(vec![own_member.clone()]),
-        roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
-        living: CachedMembers::living(),
-        linked: CachedMembers::linked(),
-        linked_one_way: CachedMembers::linked_one_way(),
-        member_log: MemberLog::default(),
-        seeds: Mutex::default(),
-        known_members: Mutex::new(known_members),
-        known_changed: watch::Sender::default(),
-        leaves_for_good: AtomicBool::new(false),
+        answerers,
         is_leaving: false.into(),
         duplicates: Mutex::default(),
         too_old: Mutex::default(),
         reported_duplicates: OnceLock::new(),
-        started: Instant::now(),
+        started,
         wakeups,
-        has_joined: AtomicBool::new(has_joined),
-        has_no_seed: AtomicBool::new(false),
-        is_first_to_start: AtomicBool::new(false),
         newer_epoch: AtomicU64::new(0),
         own,
     }

@@ -68,13 +68,13 @@ impl Shared {
     {
         let mut asked = Asked::default();
         for node in nodes {
-            if self.is_away(&node) {
+            if self.members.is_away(&node) {
                 asked.missing.insert(node, NoAnswer::Away);
                 continue;
             }
             let (shared, asking) = (self.clone(), Box::pin(ask(node.clone())));
             asked.open.spawn(async move {
-                let answer = shared.unless_away(&node, asking).await;
+                let answer = shared.members.unless_away(&node, asking).await;
                 (node, answer.unwrap_or(Err(NoAnswer::Lost)))
             });
         }

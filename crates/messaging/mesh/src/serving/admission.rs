@@ -30,11 +30,7 @@ impl Shared {
     /// host to the next one, of whatever system. So only a seed may lead to a node that is not known by its name.
     pub(crate) fn stranger_on(&self, link: &Link, connection: &Connection) -> Option<NodeId> {
         let (node, zone) = (certified_node(connection)?, self.other_zone_of(connection));
-        let is_of_seed = self
-            .seeds
-            .lock()
-            .iter()
-            .any(|seed| seed.addresses.contains(&link.address));
+        let is_of_seed = self.members.has_seed_at(link.address);
         if is_of_seed || link.is_for(&node) || node == self.own.node || self.known_epoch(&node).is_some() {
             return None;
         }
@@ -46,12 +42,12 @@ impl Shared {
         if zone.is_none() && in_directory.is_some_and(|addresses| addresses.contains(&link.address)) {
             return None;
         }
-        let remembered = self.known_members.lock().members();
+        let remembered = self.members.remembered().members();
         let zones = self.zones.as_ref().map(|zones| zones.names()).unwrap_or_default();
         let is_remembered = remembered
             .iter()
             .any(|member| member.node == node || (zone.is_some() && member.zone == zone));
-        let is_running = self.roster.lock().is_running(&node);
+        let is_running = self.members.roster().is_running(&node);
         (!is_remembered && !is_running && !zone.is_some_and(|zone| zones.contains(&zone))).then_some(node)
     }
 
@@ -68,7 +64,7 @@ impl Shared {
             if source.epoch == self.own.epoch {
                 return Err(Close::OwnDial);
             }
-            if !first_yields((self.own.epoch, self.is_established()), (source.epoch, joined)) {
+            if !first_yields((self.own.epoch, self.members.is_established()), (source.epoch, joined)) {
                 return Err(self.refuse_duplicate(&source.node, address));
             }
             self.supervisor.fail(format!(
@@ -92,7 +88,7 @@ impl Shared {
                 return Err(self.refuse_duplicate(&source.node, address));
             }
         }
-        if !self.roster.lock().has_capacity_for(&source.node) {
+        if !self.members.roster().has_capacity_for(&source.node) {
             return Err(Close::Full);
         }
         if known != Some(source.epoch) {
@@ -108,7 +104,7 @@ impl Shared {
         if !was_refused_here && !reported.unwrap_or_default().contains(&(node.clone(), address)) {
             return false;
         }
-        let member = row_of(&self.members.borrow(), node).cloned();
+        let member = row_of(&self.members.in_zone(), node).cloned();
         let life = Life::of(member.as_ref(), self.lives.notice_of(node).as_ref());
         life != Some(Life::Forgotten) && !self.lives.is_ephemeral(node)
     }
@@ -125,7 +121,7 @@ impl Shared {
     /// because it may just be dialed again.
     async fn is_still_running(&self, older: &Source) -> bool {
         let deadline = Instant::now() + OLDER_EPOCH_ANSWERS_WITHIN + self.links.round_trip(&older.node);
-        while !self.roster.lock().is_epoch_over(older) && Instant::now() < deadline {
+        while !self.members.roster().is_epoch_over(older) && Instant::now() < deadline {
             if self.links.ping(older, deadline.duration_since(Instant::now())).await == Some(true) {
                 return true;
             }

@@ -69,7 +69,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, pending: Arc
             let _ = incoming.retry();
             continue;
         }
-        let is_of_member = is_stand_in(address) || shared.has_member(|member| member.address.ip() == address.ip());
+        let is_of_member = is_stand_in(address) || shared.members.any(|member| member.address.ip() == address.ip());
         let Some(permit) = pending.try_acquire(address.ip(), is_of_member) else {
             shared.unauthenticated.record(address, "too_many");
             incoming.refuse();
@@ -214,7 +214,7 @@ pub(crate) async fn welcome(shared: &Shared, send: &mut SendStream, next: Vec<u6
         node: shared.own.node.to_string(),
         epoch: shared.own.epoch.0,
         program_version: shared.program_version.clone(),
-        joined: shared.is_established(),
+        joined: shared.members.is_established(),
         next,
     });
     control_stream::write(send, &welcome).await.is_ok()
@@ -247,7 +247,7 @@ impl Inbound<'_> {
     async fn run_urgent(&self, send: SendStream, recv: RecvStream) -> Close {
         let (source, shared) = (&self.hello.source, self.shared);
         let address = self.hello.advertise;
-        let has_moved = shared.roster.lock().has_moved(source, address);
+        let has_moved = shared.members.roster().has_moved(source, address);
         if has_moved {
             tracing::info!(member = %source.node, %address, "member has another address");
             shared.links.on_peer_moved(&source.node, address);

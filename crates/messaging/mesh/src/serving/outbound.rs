@@ -53,7 +53,8 @@ pub(crate) async fn run(shared: Arc<Shared>, link: Arc<Link>, mut commands: mpsc
         }
         // A node without any other has to reach its seeds soon, which are busy while a large mesh starts all at once.
         // A seed that returns with an empty disk waits only some seconds to be found.
-        let is_urgent = (shared.is_alone() || shared.has_seed_at(link.address)) && link.may_answer_soon();
+        let is_urgent =
+            (shared.members.is_alone() || shared.members.has_seed_at(link.address)) && link.may_answer_soon();
         let is_known = was_up || link.expected().is_some();
         let wait = backoff.next(is_known || is_urgent, rand::random());
         tokio::select! {
@@ -83,7 +84,7 @@ enum Ended {
 async fn turn<'a>(shared: &'a Shared, link: &Link) -> Dial<'a> {
     let limits = &shared.dial_limits;
     loop {
-        if link.is_absent(shared.is_alone()) {
+        if link.is_absent(shared.members.is_alone()) {
             tokio::select! {
                 biased;
                 dial = limits.begin_absent() => return dial,
@@ -92,7 +93,7 @@ async fn turn<'a>(shared: &'a Shared, link: &Link) -> Dial<'a> {
         } else {
             let dial = limits.begin().await;
             // When many nodes die, their links all get here before the nodes are found down.
-            if !link.is_absent(shared.is_alone()) {
+            if !link.is_absent(shared.members.is_alone()) {
                 return dial;
             }
         }
@@ -108,7 +109,7 @@ async fn serve(
     let turn = turn(shared, link).await;
     let number = shared.links.next_attempt();
     // Once a node is gone, another member may get its address.
-    let expected = link.expected().filter(|node| shared.roster.lock().is_running(node));
+    let expected = link.expected().filter(|node| shared.members.roster().is_running(node));
     let switch = &shared.carrying.switch;
     let stand_in = way.next(switch.node_at(link.address, link.expected().as_ref()));
     let dialed = match dial(
@@ -126,7 +127,7 @@ async fn serve(
     };
     let Some((peer, program_version)) = dialed.peer(expected.as_ref()) else {
         Close::BadHello.close(&dialed.connection);
-        if shared.member_log.allows() {
+        if shared.members.may_log_trouble() {
             tracing::warn!(address = %link.address, "the node at this address has another name than expected");
         }
         return Ended::NotUp;

@@ -96,7 +96,7 @@ impl Mesh {
         let (mut members, mut known_at) = (self.watch_members(), Instant::now());
         while waiting.iter().any(Waiting::is_subscribed) {
             members.mark_unchanged();
-            let is_member = self.shared.is_member_in_any_zone(node);
+            let is_member = self.shared.members.is_in_any_zone(node);
             match self.ask(&HISTORY, node, &Question::new(instance, waiting)).await {
                 Ok(history) => return Some(Some(history)),
                 Err(NoAnswer::Refused) => return Some(None),
@@ -145,7 +145,7 @@ impl Mesh {
                 }
             };
             tracing::debug!(%source, %instance, err = &err as &dyn std::error::Error, "missed messages cannot be fetched");
-            if !err.may_pass() || !self.shared.is_member_in_any_zone(&source.node) {
+            if !err.may_pass() || !self.shared.members.is_in_any_zone(&source.node) {
                 break;
             }
             let _ = timeout(ASK_AGAIN_AFTER, members.changed()).await;

@@ -12,6 +12,7 @@ use futures_core::future::BoxFuture;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
+use crate::members::Listed;
 use crate::mesh::Mesh;
 use crate::records::agreement::{Agreement, Differences, Part, Parts, SharedRecords, Statement, TICK, Taken, Transfer};
 use crate::records::listing;
@@ -168,7 +169,7 @@ impl<'a, R: SharedRecords> Exchange<'a, R> {
         let own = self.records.summary();
         let now = self.mesh.uptime();
         let shared = &self.mesh.shared;
-        let is_alone_in_zone = shared.members.borrow().len() <= 1;
+        let is_alone_in_zone = shared.members.in_zone().len() <= 1;
         let is_far = !is_alone_in_zone && shared.in_other_zone(&source.node).is_some();
         self.agreement.on_statement(&part, own, is_far, now);
         if let Some(theirs) = part.summary() {
@@ -190,7 +191,7 @@ impl<'a, R: SharedRecords> Exchange<'a, R> {
         }
         let own = self.records.summary();
         let now = mesh.uptime();
-        let linked = mesh.listed(&mesh.shared.linked);
+        let linked = mesh.listed(Listed::Linked);
         let statement = self.agreement.tick(own, &mesh.shared.own.node, linked, now);
         if self.agreement.has_newcomer() {
             self.differences.on_newcomer();
@@ -205,8 +206,7 @@ impl<'a, R: SharedRecords> Exchange<'a, R> {
             None if parts.is_empty() => {}
             None => mesh.publish_parts(self.records, &parts.finish()),
         }
-        self.differences
-            .on_unlinked(&mesh.listed(&mesh.shared.linked_one_way), now);
+        self.differences.on_unlinked(&mesh.listed(Listed::LinkedOneWay), now);
         self.begin_transfer();
     }
 

@@ -135,7 +135,7 @@ pub(super) async fn answer(
 
 /// Keeps the known zones the same on the members of this zone, and finds members whose seeds are all in other zones.
 pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>, gossip: Arc<Gossip>) {
-    let (mut ticks, mut members) = (shared.wakeups.interval(TICK), shared.members.subscribe());
+    let (mut ticks, mut members) = (shared.wakeups.interval(TICK), shared.members.watch_zone());
     let mut new_zones = zones.new_zones.subscribe();
     let (mut exchanges, mut tick) = (JoinSet::new(), 0);
     // The members with which the zones were exchanged since they were linked.
@@ -169,7 +169,10 @@ pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>, gossip: Arc<Goss
             exchanges.spawn(async move { exchange(&shared, &zones, &connection, false).await });
         }
         for address in zones.own_addresses(shared.started.elapsed()) {
-            if !shared.is_own_address(address) && shared.node_at(address).is_none() && !shared.is_linked_to(address) {
+            if !shared.is_own_address(address)
+                && shared.members.node_at(address).is_none()
+                && !shared.is_linked_to(address)
+            {
                 gossip.gossip_with(address);
             }
         }

@@ -192,7 +192,7 @@ impl LineKeeper<'_> {
         let shared = self.shared;
         let (name, text) = match failure {
             Some((address, failure)) => {
-                let problem = LinkProblem::of_member(*address, failure, shared.advertise(), &shared.cluster);
+                let problem = LinkProblem::of_member(*address, failure, shared.advertised.address(), &shared.cluster);
                 (problem.name, problem.between_zones().text)
             }
             None => (

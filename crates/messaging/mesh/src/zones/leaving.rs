@@ -32,7 +32,7 @@ pub(crate) async fn leave(shared: &Arc<Shared>) {
     };
     zones.is_leaving.send_replace(true);
     let (mut asked, mut asking) = (BTreeSet::new(), JoinSet::new());
-    let mut members = zones.members.subscribe();
+    let mut members = shared.members.watch_all();
     loop {
         let others: Vec<NodeId> = zones.others.lock().keys().cloned().collect();
         for node in others.into_iter().filter(|node| asked.insert(node.clone())) {

@@ -262,7 +262,7 @@ async fn listen(shared: Arc<Shared>, zones: Arc<Zones>, zone: ZoneName, way: Way
 impl RelayChoice {
     pub(super) fn new(shared: &Arc<Shared>, zones: &Arc<Zones>, zone: &ZoneName) -> Self {
         let is_there = |member: &KnownMember| member.zone.as_ref() == Some(zone);
-        let was_up_earlier = shared.known_members.lock().expected().any(is_there);
+        let was_up_earlier = shared.members.remembered().expected().any(is_there);
         let remote = Arc::new(Remote::new(zone, was_up_earlier, shared.started.elapsed()));
         let reading = {
             let (shared, zones, zone, ways) = (shared.clone(), zones.clone(), zone.clone(), remote.way.subscribe());

@@ -182,7 +182,7 @@ async fn serve_own(
     let sending = async {
         // Until then, members would be missing.
         zones.has_own_zone.subscribe().wait_for(|has| *has).await.ok()?;
-        let (mut members, mut ticks) = (shared.members.subscribe(), shared.wakeups.interval(TICK));
+        let (mut members, mut ticks) = (shared.members.watch_zone(), shared.wakeups.interval(TICK));
         let (mut sent, calls_from) = (Listing::default(), Instant::now() + CALL_AFTER);
         loop {
             let mut listing = own_listing(shared, zones, reader);
@@ -255,7 +255,7 @@ async fn send_listing(listing: Listing, sent: &mut Listing, writer: &mut (impl A
 /// The members of this zone, for a relay of the zone `reader`. Members without a zone are left out.
 fn own_listing(shared: &Shared, zones: &Zones, reader: &ZoneName) -> Listing {
     let mut listing = Listing::default();
-    let left: Vec<Source> = shared.roster.lock().left().collect();
+    let left: Vec<Source> = shared.members.roster().left().collect();
     listing
         .nodes
         .extend(left.into_iter().map(|left| (left.node, Listed::left(left.epoch))));
@@ -264,7 +264,7 @@ fn own_listing(shared: &Shared, zones: &Zones, reader: &ZoneName) -> Listing {
         .iter()
         .map(|session| (&session.peer, session.features))
         .collect();
-    let members = shared.members.borrow().clone();
+    let members = shared.members.in_zone().clone();
     for member in members {
         let (node, epoch) = (member.node, member.epoch);
         let source = Source { node, epoch };

@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>) {
         alone_since: None,
         own_zone_at: None,
     };
-    let (mut members, mut ticks) = (shared.members.subscribe(), shared.wakeups.interval(TICK));
+    let (mut members, mut ticks) = (shared.members.watch_zone(), shared.wakeups.interval(TICK));
     let mut telling = JoinSet::new();
     let mut own_has_changed = true;
     loop {
@@ -59,7 +59,7 @@ pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>) {
         tokio::select! {
             Ok(()) = members.changed() => own_has_changed = true,
             () = zones.wake.notified() => {}
-            () = sleep(JOIN_TICK), if !shared.has_joined() => {}
+            () = sleep(JOIN_TICK), if !shared.members.has_joined() => {}
             () = next_result(&mut telling) => {}
             _ = ticks.tick() => {
                 zones.directory.lock().expire(shared.started.elapsed());
@@ -95,7 +95,7 @@ impl View<'_> {
         }
         let mut has_changed = own_has_changed;
         if own_has_changed {
-            let members = shared.members.borrow().clone();
+            let members = shared.members.in_zone().clone();
             let living = members.into_iter().filter(|member| member.state != MemberState::Down);
             let living = living.filter(|member| is_in_zone(shared, &member.node));
             self.living = living
@@ -117,8 +117,8 @@ impl View<'_> {
         if has_changed {
             self.publish();
         }
-        if !shared.has_joined() && self.has_found_other_zones(now) {
-            shared.mark_joined();
+        if !shared.members.has_joined() && self.has_found_other_zones(now) {
+            shared.members.mark_joined();
         }
     }
 
@@ -133,16 +133,16 @@ impl View<'_> {
 
     fn has_found_own_zone(&mut self, now: Duration) -> bool {
         let (shared, zones) = (self.shared, self.zones);
-        if shared.has_joined() || shared.roster.lock().is_joined(now) {
+        if shared.members.has_joined() || shared.members.roster().is_joined(now) {
             return true;
         }
-        if self.other_zones().is_empty() || !shared.is_alone() {
+        if self.other_zones().is_empty() || !shared.members.is_alone() {
             return false;
         }
         let waited = now.saturating_sub(*self.alone_since.get_or_insert(now));
         let mut expected = zones.own_addresses(now);
-        expected.extend(shared.seeds.lock().iter().flat_map(|seed| seed.addresses.clone()));
-        let remembered = shared.known_members.lock();
+        expected.extend(shared.members.seed_addresses());
+        let remembered = shared.members.remembered();
         let in_zone = remembered.expected().filter(|member| member.zone.is_none());
         expected.extend(in_zone.map(|member| member.address));
         drop(remembered);
@@ -195,7 +195,7 @@ impl View<'_> {
     /// Of two nodes with the same name, one that runs in this zone counts, and otherwise the later epoch.
     fn publish(&mut self) {
         let (shared, zones) = (self.shared, self.zones);
-        let own = shared.members.borrow().clone();
+        let own = shared.members.in_zone().clone();
         let mut all: BTreeMap<NodeId, (Member, Option<RemoteNode>)> = own
             .into_iter()
             .map(|member| (member.node.clone(), (member, None)))
@@ -215,7 +215,7 @@ impl View<'_> {
             for departure in departures {
                 match departure {
                     Departure::Left(source) => {
-                        shared.known_members.lock().on_left(&source);
+                        shared.members.remember_left(&source);
                         shared.sources.end(&source);
                     }
                     Departure::Forgotten(source) => shared.sources.expire(&source),
@@ -262,11 +262,7 @@ impl View<'_> {
             *choice.remote.duplicates.lock() = of_zone.map(|(_, node)| node.clone()).collect();
         }
         let members: Vec<Member> = all.into_values().map(|(member, _)| member).collect();
-        let has_changed = zones.members.send_if_modified(|known| {
-            let has_changed = *known != members;
-            *known = members;
-            has_changed
-        });
+        let has_changed = shared.members.publish_all_zones(members);
         if has_changed {
             zones.attached.send_replace(());
             shared.confirmations.send_replace(());
@@ -280,9 +276,9 @@ impl View<'_> {
         }
         let (shared, node, epoch) = (self.shared, member.node.clone(), member.epoch);
         let source = Source { node, epoch };
-        match shared.sources.accept_relayed(&source, shared.has_joined()) {
+        match shared.sources.accept_relayed(&source, shared.members.has_joined()) {
             Ok(_) => {
-                if shared.roster.lock().is_member(&source.node) {
+                if shared.members.roster().is_member(&source.node) {
                     shared.update(|roster, _| roster.on_other_zone(&source));
                 }
                 true

@@ -144,7 +144,7 @@ impl Comparison {
 /// Replaces damaged parts of this node's files, whenever a reader has met some. Never returns.
 pub(super) async fn mend(shared: &Arc<Shared>, instance: Instance, log: &FeedLog) {
     log.begin_mending();
-    let mut members = shared.members.subscribe();
+    let mut members = shared.members.watch_zone();
     loop {
         let file = tokio::select! {
             file = log.damaged() => file,

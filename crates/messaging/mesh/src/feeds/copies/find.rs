@@ -100,7 +100,9 @@ pub(super) async fn ask_all(shared: &Arc<Shared>, instance: Instance, writer: Op
 
 /// The members that are down, or about to be. They are remembered for five minutes.
 pub(super) fn down_members(shared: &Shared) -> Vec<NodeId> {
-    shared.members_where(|member| matches!(member.state, MemberState::Suspect | MemberState::Down))
+    shared
+        .members
+        .names_where(|member| matches!(member.state, MemberState::Suspect | MemberState::Down))
 }
 
 /// The copies that this node has of the feeds of `writer`, or of all other nodes.
@@ -157,7 +159,7 @@ pub(super) async fn request(
     lane: Lane,
     request: CopyRequest,
 ) -> Result<(SendStream, RecvStream), LinkError> {
-    let session = shared.links.to_node(node).filter(|_| !shared.is_away(node));
+    let session = shared.links.to_node(node).filter(|_| !shared.members.is_away(node));
     let connection = session.ok_or(LinkError::NoAnswer)?.lane(shared, lane).await?;
     let (mut send, recv) = connection.open_bi().await?;
     control_stream::write(&mut send, &(COPY_REQUEST, request)).await?;
@@ -173,7 +175,7 @@ pub(super) struct Questions {
 impl Questions {
     pub(super) fn new(shared: &Shared) -> Self {
         Self {
-            members: shared.members.subscribe(),
+            members: shared.members.watch_zone(),
             ask_after: ASK_EVERY.0,
         }
     }

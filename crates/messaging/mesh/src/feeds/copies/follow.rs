@@ -40,7 +40,7 @@ async fn follow_writer(shared: &Arc<Shared>, kept: &Kept) {
     loop {
         match follow_once(shared, copies, kept).await {
             // Nothing can be added now. If a copy with more messages appears, this copy is continued.
-            Ok(()) if !shared.has_member(|member| member.node == *writer) => return kept.stop.cancel(),
+            Ok(()) if !shared.members.any(|member| member.node == *writer) => return kept.stop.cancel(),
             Ok(()) => {
                 let _ = timeout(IDLE, linked(shared, writer)).await;
             }
@@ -104,11 +104,11 @@ fn more_complete(found: Vec<Found>, own: &NodeId, place: Place) -> Option<Found>
 }
 
 fn is_linked(shared: &Shared, node: &NodeId) -> bool {
-    shared.has_member(|member| member.node == *node && member.outbound)
+    shared.members.any(|member| member.node == *node && member.outbound)
 }
 
 async fn linked(shared: &Shared, node: &NodeId) {
-    let mut members = shared.members.subscribe();
+    let mut members = shared.members.watch_zone();
     while !is_linked(shared, node) {
         // An error would mean that the node is gone, and this task with it.
         let _ = members.changed().await;
@@ -119,7 +119,7 @@ async fn linked(shared: &Shared, node: &NodeId) {
 /// when the link is lost, or the writer is found down.
 async fn receive(shared: &Shared, from: &NodeId, kept: &Kept) -> Result<(), FollowError> {
     let receiving = pin!(receive_until(shared, from, kept, false));
-    let received = shared.unless_away(from, receiving).await;
+    let received = shared.members.unless_away(from, receiving).await;
     received.ok_or(LinkError::NoAnswer)?.map(drop)
 }
 

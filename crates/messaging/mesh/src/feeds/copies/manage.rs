@@ -32,9 +32,9 @@ const CHECK_TAKEOVER_AFTER: Duration = Duration::from_secs(2);
 /// Runs until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let Some(copies) = &shared.copies else { return };
-    let mut members = shared.members.subscribe();
+    let mut members = shared.members.watch_zone();
     // Before the first join, most members would be missing in the choice.
-    let _ = members.wait_for(|_| shared.has_joined()).await;
+    let _ = members.wait_for(|_| shared.members.has_joined()).await;
     let mut manager = Manager {
         shared: &shared,
         copies,
@@ -47,7 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let settled = async { while let Ok(Ok(())) = timeout(SETTLE, members.changed()).await {} };
         let _ = timeout(SETTLE_WITHIN, settled).await;
-        manager.gone.update(&shared.members.borrow());
+        manager.gone.update(&shared.members.in_zone());
         let mut is_waiting = false;
         for instance in copies.settings.logs.iter().map(|(instance, _)| *instance) {
             is_waiting |= manager.choose(instance).await;
@@ -84,14 +84,14 @@ impl Manager<'_> {
         let (shared, own) = (self.shared, &self.shared.own.node);
         let found = ask_all(shared, instance, None).await.found;
         let (candidates, count) = (candidates(shared), shared.broker.settings(instance).copies);
-        let present = self.shared.members_where(|_| true);
+        let present = self.shared.members.names_where(|_| true);
         let copied = found.iter().filter_map(|found| NodeId::new(&found.holding.node).ok());
         let copied: BTreeSet<NodeId> = copied.collect();
         self.expired
             .retain(|(of, writer)| *of != instance || copied.contains(writer) && !present.contains(writer));
         let kept = self.copies.all_kept(instance);
         let kept = kept.iter().map(|kept| kept.origin().clone());
-        let running = shared.members_where(|member| member.state != MemberState::Down);
+        let running = shared.members.names_where(|member| member.state != MemberState::Down);
         let writers: BTreeSet<NodeId> = running.into_iter().chain(copied).chain(kept).collect();
         let mut is_waiting = false;
         for writer in writers.into_iter().filter(|writer| writer != own) {
@@ -144,7 +144,7 @@ impl Manager<'_> {
     /// Applies the limits of an instance to the copies. Copies of nodes that have stopped share the size of one copy.
     async fn prune(&mut self, instance: Instance) {
         let Some(log) = self.copies.log(instance) else { return };
-        let present = self.shared.members_where(|_| true);
+        let present = self.shared.members.names_where(|_| true);
         let now = self.shared.broker.timestamp();
         let clock = self.clocks.entry(instance).or_insert_with(|| AgeClock::new(log));
         let retention = clock.limits(self.shared.broker.settings(instance).into(), now);

@@ -34,8 +34,8 @@ const RETURNS_WITHIN: Duration = Duration::from_secs(5);
 pub(super) async fn run(shared: &Arc<Shared>, instance: Instance, log: &FeedLog) {
     let Some(copies) = &shared.copies else { return };
     let mut has_more = copies.has_more.subscribe();
-    let mut members = shared.members.subscribe();
-    let joined = members.wait_for(|_| shared.has_joined());
+    let mut members = shared.members.watch_zone();
+    let joined = members.wait_for(|_| shared.members.has_joined());
     // Readers wait for the first answers.
     let _ = timeout(JOINED_WITHIN, joined).await;
     let mut holders = KnownHolders::default();
@@ -66,12 +66,12 @@ async fn restore_all(
     let (mut has_failed, mut were_down) = (false, KnownHolders::default());
     while log.lost_before().is_some() || log.awaits_comparison() {
         // Until this node was linked with all others, the one with the newest messages may not be known yet.
-        let is_newcomer = shared.is_newcomer();
+        let is_newcomer = shared.members.is_newcomer();
         let mut answers = ask_all(shared, instance, Some(&shared.own.node)).await;
         let found = std::mem::take(&mut answers.found);
         let mut awaited = holders.update(&found, shared.started.elapsed());
         awaited.extend(were_down.keep(answers.down.iter(), RETURNS_WITHIN, shared.started.elapsed()));
-        awaited.extend(shared.members_where(|_| true));
+        awaited.extend(shared.members.names_where(|_| true));
         let are_all_known = !is_newcomer && have_all_answered(&answers, &awaited);
         let are_all_readable = found.iter().all(|found| found.holding.end != Holding::UNKNOWN_END);
         let are_all = are_all_known && are_all_readable;

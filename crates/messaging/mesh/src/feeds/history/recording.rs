@@ -389,7 +389,7 @@ fn candidates(mesh: &Mesh, instance: Instance) -> Vec<Candidate> {
         .map(|session| session.peer.node.clone())
         .collect();
     able.sort_unstable();
-    let mut members = shared.members.borrow().clone();
+    let mut members = shared.members.in_zone().clone();
     members.retain(|member| {
         able.binary_search(&member.node).is_ok()
             && member.state != MemberState::Down

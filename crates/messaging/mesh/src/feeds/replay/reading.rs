@@ -103,7 +103,7 @@ impl Reading {
             None => Vec::new(),
         };
         let is_silent = err.may_pass()
-            && (self.at.shared.members.borrow().iter()).any(|member| {
+            && (self.at.shared.members.in_zone().iter()).any(|member| {
                 member.state != MemberState::Own
                     && (&member.node, member.epoch) == (&self.at.source.node, self.at.source.epoch)
             });
@@ -133,7 +133,9 @@ impl Reading {
 
     async fn read_from_holder(&mut self, holder: &NodeId) -> Result<bool, ReplayError> {
         let shared = self.at.shared.clone();
-        let read = shared.unless_away(holder, Box::pin(self.read_from(Some(holder))));
+        let read = shared
+            .members
+            .unless_away(holder, Box::pin(self.read_from(Some(holder))));
         read.await.unwrap_or(Err(ReplayError::NotLinked))
     }
 
@@ -147,7 +149,7 @@ impl Reading {
     }
 
     async fn read_from_source(&mut self) -> Result<(), ReplayError> {
-        let (source, mut members) = (self.at.source.clone(), self.at.shared.all_members().subscribe());
+        let (source, mut members) = (self.at.source.clone(), self.at.shared.members.watch_all());
         let gone = async {
             let is_up = |member: &Member| {
                 member.node == source.node && member.epoch == source.epoch && member.state != MemberState::Down

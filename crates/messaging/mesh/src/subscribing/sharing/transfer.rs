@@ -9,6 +9,7 @@ use bellwether_protocol::lane::Lane;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::members::Listed;
 use crate::mesh::Mesh;
 use crate::questions::{NoAnswer, Subject};
 use crate::records::agreement::{Part, SharedRecords, Taken};
@@ -60,7 +61,7 @@ impl Mesh {
             return;
         }
         let own = Arc::new(listing::fingerprints(&*records));
-        let linked = self.listed(&self.shared.linked);
+        let linked = self.listed(Listed::Linked);
         let giving = self.ask_each(linked.iter().map(|(node, _)| node.clone()), |node| {
             let mesh = self.clone();
             let records = records.clone();
