@@ -234,6 +234,17 @@ fn is_dialable(address: &SocketAddr) -> bool {
     !address.ip().is_unspecified() && address.port() != 0
 }
 
+/// Counts of gossip messages since the node started.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct GossipFigures {
+    /// Messages passed to links.
+    pub sent: u64,
+    /// Messages read from links.
+    pub received: u64,
+    /// Messages read, but dropped because the inbox was full. Gossip repeats them.
+    pub dropped: u64,
+}
+
 #[cfg(test)]
 mod tests {
     use bellwether_message::MAX_NODE_ID_BYTES;

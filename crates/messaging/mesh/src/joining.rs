@@ -2,4 +2,5 @@
 
 pub(crate) mod known_members;
 pub(crate) mod own_address;
+pub(crate) mod roster;
 pub(crate) mod seeds;

@@ -2,6 +2,8 @@
 
 mod absent;
 mod apart;
+mod lost_carriers;
+mod notices;
 mod parting;
 mod reach;
 mod restarts;
@@ -31,15 +33,16 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::absent::Absentee;
+use self::notices::{correct_own_notice, drop_parted, learn_notices, stops_with_all, write_entries};
 pub use self::parting::ForgetError;
 use self::undialable::Undialable;
-use crate::mesh::Mesh;
 use crate::network::identity::{certified_domain, certified_features, certified_zone};
 use crate::records::agreement::{Part, Parts, SharedRecords, Summary};
 use crate::records::listing::Listing;
 use crate::records::register::{Record, Register};
-use crate::shared::Shared;
+use crate::shared::Mesh;
 use crate::stored_register::{RegisterState, StoredRegister};
+use crate::zones::in_other_zone;
 
 /// Interval at which the notices are compared with the members.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -253,92 +256,10 @@ impl Lives {
     }
 }
 
-impl Shared {
-    /// Writes the values of keys, or removes them. Of two changes that do not know of each other, the one with the later time `at`
-    /// counts. Returns the new records.
-    fn write_entries(&self, entries: impl IntoIterator<Item = Entry>, at: Timestamp) -> Vec<Record> {
-        self.write_timed(entries.into_iter().map(|entry| (at, entry)))
-    }
-
-    /// Like [`write_entries`](Self::write_entries), each with its own time.
-    fn write_timed(&self, entries: impl Iterator<Item = (Timestamp, Entry)>) -> Vec<Record> {
-        let records = self.lives.register.write().set(&self.own.node, entries);
-        if !records.is_empty() {
-            self.lives.has_written.notify_one();
-            self.on_notices_changed();
-        }
-        records
-    }
-
-    fn learn_notices(&self, records: Vec<Record>) {
-        let mut state = self.lives.register.write();
-        let outranking = Vec::from_iter(records.iter().filter_map(|record| state.outranking(record)));
-        if !state.register.learn_all(records) {
-            return;
-        }
-        // Under the same lock, so that nothing acts on a notice that does not count.
-        let at = Timestamp::from_millis(0);
-        let has_written = !state
-            .set(&self.own.node, outranking.into_iter().map(|entry| (at, entry)))
-            .is_empty();
-        if has_written {
-            self.lives.has_written.notify_one();
-        } else {
-            state.read_values();
-        }
-        drop(state);
-        self.on_notices_changed();
-    }
-
-    /// Whoever follows the members looks at their lives again.
-    fn on_notices_changed(&self) {
-        self.lives.register.notify();
-        self.members.notify_watchers();
-    }
-
-    /// Replaces a notice about this node that it does not want: it is from an earlier epoch, or from behind a cut.
-    fn correct_own_notice(&self) {
-        let (own, intent) = (self.own.node.clone(), self.lives.intent.lock().clone());
-        if self.lives.notice_of(&own) != intent {
-            self.write_entries([notice_entry((own, intent))], self.broker.timestamp());
-        }
-    }
-
-    fn stops_with_all(&self) -> bool {
-        let notice = self.lives.notice_of(&self.own.node);
-        notice.is_some_and(|notice| (notice.epoch, notice.parting) == (self.own.epoch, Parting::StopsWithAll))
-    }
-
-    /// Stops listing the members that have stopped or are forgotten, and stops dialing the forgotten ones.
-    fn drop_parted(self: &Arc<Self>) {
-        let mut missing = Vec::from_iter(self.members.remembered().missing().cloned());
-        missing.retain(|far| far.zone.as_ref().is_some_and(|zone| self.is_zone_forgotten(zone)));
-        for far in missing {
-            self.members.on_forgotten(&far.node);
-        }
-        let remembered = self.members.remembered().members().into_iter();
-        let mut known: BTreeSet<_> = remembered.map(|member| (member.node, member.epoch)).collect();
-        let members = self.members.in_zone().clone();
-        known.extend(members.iter().map(|member| (member.node.clone(), member.epoch)));
-        for (node, epoch) in known {
-            let (notice, row) = (self.lives.notice_of(&node), row_of(&members, &node));
-            match Standing::of(row, notice.as_ref(), Some(epoch)).map(|standing| standing.life) {
-                Some(Life::Forgotten) => {
-                    self.members.on_forgotten(&node);
-                    self.update(|roster, _| roster.forget(&node));
-                    self.links.on_left_for_good(&node);
-                }
-                Some(Life::Stopped) if row.is_some() => self.update(|roster, _| roster.forget(&node)),
-                _ => {}
-            }
-        }
-    }
-}
-
 /// Exchanges the rolls and the notices with other nodes. While no node has any, nothing is published.
-struct Sharing(Mesh);
+pub(crate) struct SharedNotices(pub(crate) Mesh);
 
-impl SharedRecords for Sharing {
+impl SharedRecords for SharedNotices {
     const TOPIC: &'static str = "$bw:members";
     const EVENT: &'static str = "members_known";
 
@@ -351,7 +272,7 @@ impl SharedRecords for Sharing {
     }
 
     fn learn_part(&self, part: &mut Part) {
-        self.0.shared.learn_notices(part.take(State::LIST));
+        learn_notices(&self.0.shared, part.take(State::LIST));
     }
 
     async fn changed(&self, _parts: Parts) -> Vec<Part> {
@@ -365,20 +286,13 @@ impl SharedRecords for Sharing {
 }
 
 impl Mesh {
+    /// Answers other nodes about lives, and stores the notices.
     pub(crate) fn start_lives(&self) {
         self.answer_partings();
         self.share_restarts();
         let (supervisor, register) = (&self.shared.supervisor, self.shared.lives.register.clone());
         supervisor.spawn("store notices", async move {
             register.keep_stored(&CancellationToken::new()).await;
-        });
-        let sharing = Sharing(self.clone());
-        supervisor.spawn_forever("lives of members", async move {
-            tokio::select! {
-                biased;
-                () = sharing.0.share(&sharing) => {}
-                () = sharing.0.clone().follow_lives() => {}
-            }
         });
     }
 
@@ -393,17 +307,19 @@ impl Mesh {
 
     /// Publishes the written notices now, because the node may refuse all publishes in a moment.
     fn publish_notices(&self) {
-        self.publish_parts(&Sharing(self.clone()), &self.take_written_notices().unwrap_or_default());
+        let written = self.take_written_notices().unwrap_or_default();
+        self.publish_parts(&SharedNotices(self.clone()), &written);
     }
 
-    async fn follow_lives(self) {
+    /// Keeps the notices and the rolls true, and acts on them. Never returns.
+    pub(crate) async fn follow_lives(self) {
         let (shared, mut ticks, mut waited) = (&self.shared, self.interval(CHECK_INTERVAL), 0);
         let mut prune_at = PRUNE_EVERY;
         loop {
             ticks.tick().await;
-            waited = if shared.stops_with_all() { waited + 1 } else { 0 };
+            waited = if stops_with_all(shared) { waited + 1 } else { 0 };
             if !(1..CHECKS_FOR_STOP).contains(&waited) {
-                shared.correct_own_notice();
+                correct_own_notice(shared);
             }
             self.correct_own_dialability();
             if self.act_as_registrar() && self.uptime() >= prune_at {
@@ -411,7 +327,7 @@ impl Mesh {
                 self.prune_undialable();
             }
             if shared.lives.register.read().has_partings() {
-                shared.drop_parted();
+                drop_parted(shared);
             }
         }
     }
@@ -419,7 +335,8 @@ impl Mesh {
     /// Writes the rolls and the notices that are due, each if this node has the turn. Returns whether it has for the notices.
     fn act_as_registrar(&self) -> bool {
         let (shared, own) = (&self.shared, Some(&self.shared.own.node));
-        let (members, now) = (shared.members.in_zone().clone(), shared.started.elapsed());
+        let members = shared.members.in_zone().clone();
+        let now = shared.started.elapsed();
         let (due, hosts) = {
             let (mut registrar, state) = (shared.lives.registrar.lock(), shared.lives.register.read());
             registrar.on_members(&members, &state.notices, now);
@@ -442,7 +359,7 @@ impl Mesh {
             }
         }
         // This node may be the one that is cut off. With the earliest time, it overrules nothing that it has missed.
-        shared.write_entries(due.into_iter().map(notice_entry), Timestamp::from_millis(0));
+        write_entries(shared, due.into_iter().map(notice_entry), Timestamp::from_millis(0));
         true
     }
 
@@ -522,7 +439,8 @@ impl Mesh {
         for host in hosts.values_mut().filter(|host| host.zone.is_none()) {
             host.zone = self.zone().cloned();
         }
-        let (members, lives) = (self.shared.members.all().clone(), &self.shared.lives);
+        let members = self.shared.members.all().clone();
+        let lives = &self.shared.lives;
         let mut all: Vec<MemberLife> = {
             let (registrar, state) = (lives.registrar.lock(), lives.register.read());
             let rows = members.iter().map(|row| &row.node);
@@ -545,7 +463,7 @@ impl Mesh {
         }
         for member in all.iter_mut().filter(|_| self.shared.zone.is_some()) {
             member.zone = self.zone_of(&member.node).or(member.zone.take());
-            let features = self.shared.in_other_zone(&member.node).and_then(|other| other.features);
+            let features = in_other_zone(&self.shared, &member.node).and_then(|other| other.features);
             member.is_ephemeral |= features.is_some_and(|features| features.has(Feature::Ephemeral));
         }
         all
@@ -564,7 +482,8 @@ impl Mesh {
 
     /// Whether this node is the one of its zone that raises and ends alerts about the life of a member.
     pub fn reports_on(&self, member: &NodeId) -> bool {
-        let (members, lives) = (self.shared.members.in_zone().clone(), &self.shared.lives);
+        let members = self.shared.members.in_zone().clone();
+        let lives = &self.shared.lives;
         let (registrar, state) = (lives.registrar.lock(), lives.register.read());
         let mut turns = registrar.turns(&members, &state.notices);
         turns.find(|node| *node != member) == Some(&self.shared.own.node)

@@ -1,4 +1,4 @@
-//! The members that are up. A dozen tasks ask for them each second, so they are listed only after a change.
+//! Sets of members, such as those that are up. A dozen tasks ask for them each second, so they are listed only after a change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,9 +7,6 @@ use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::member::{Member, MemberState};
 use tokio::sync::watch;
-
-use crate::members::Listed;
-use crate::mesh::Mesh;
 
 /// Members with their epochs. Cheap to clone.
 pub type MemberSet = Arc<BTreeSet<(NodeId, Epoch)>>;
@@ -56,21 +53,6 @@ impl CachedMembers {
     pub(crate) fn select(&self, members: &[Member]) -> MemberSet {
         let meant = members.iter().filter(|member| (self.is_meant)(member));
         Arc::new(meant.map(|member| (member.node.clone(), member.epoch)).collect())
-    }
-}
-
-impl Mesh {
-    /// The [members](Self::members) that are not down.
-    pub fn living(&self) -> MemberSet {
-        self.listed(Listed::Living)
-    }
-
-    /// Those of the [members](Self::members) that meet a condition.
-    pub(crate) fn listed(&self, which: Listed) -> MemberSet {
-        match self.is_limited_to_zone {
-            true => self.shared.members.select(which, &self.members()),
-            false => self.shared.members.listed(which),
-        }
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) use self::listed::Listed;
 use self::member_log::MemberLog;
 pub(crate) use self::roster::TICK;
 use crate::member_set::CachedMembers;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// The view of the members. Unlike a [`Mesh`], it is never limited to a scope.
 ///
@@ -149,6 +149,11 @@ impl Members {
         !self.any(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
     }
 
+    /// See [`Mesh::is_dialed`].
+    pub(crate) fn is_dialed(&self) -> bool {
+        self.any(|member| member.state != MemberState::Own && member.inbound)
+    }
+
     /// Whether a line about a trouble with a member may be written to the log.
     pub(crate) fn may_log_trouble(&self) -> bool {
         self.log.allows()
@@ -201,9 +206,7 @@ impl Mesh {
 
     /// Whether a link from any member of this zone is up.
     pub fn is_dialed(&self) -> bool {
-        self.shared
-            .members
-            .any(|row| row.state != MemberState::Own && row.inbound)
+        self.shared.members.is_dialed()
     }
 
     /// The configured seeds, and why there is no link to them.

@@ -1,4 +1,4 @@
-//! What links are made of: sockets, QUIC endpoints, carriers, identities and keys.
+//! What links are made of: sockets, QUIC endpoints, identities, and the frames of a control stream.
 
 pub(crate) mod advertised;
 pub(crate) mod close;

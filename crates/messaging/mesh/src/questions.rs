@@ -23,17 +23,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
+pub(crate) use self::several::ask_each;
 pub use self::several::{Asked, Missing};
-use crate::feeds::replay::{AnswerError, finish, refuse};
-use crate::mesh::Mesh;
+use crate::linking::requests::{AnswerError, LOST, NOT_PASSED_ON, finish, refuse};
 use crate::network::control_stream;
-use crate::shared::Shared;
-use crate::zones::{LOST, NOT_PASSED_ON};
+use crate::shared::{Mesh, Shared};
+use crate::zones::in_other_zone;
 
 /// First byte of the request. Requests of replays begin with the number of an instance.
 pub(crate) const QUESTION: u8 = 0x51;
-/// Questions that a node can ask another one at once, on each lane. Further questions wait.
-pub(crate) const MAX_QUESTIONS: usize = 1024;
 /// Maximum size of a question, and of an answer, in bytes. A larger question gets no answer, and a larger answer is
 /// lost.
 const MAX_BYTES: usize = 128 * 1024 * 1024;
@@ -194,7 +192,7 @@ impl Mesh {
     }
 
     async fn ask_bytes(&self, node: &NodeId, lane: Lane, subject: &str, question: &[u8]) -> Result<Vec<u8>, NoAnswer> {
-        if let Some(other) = self.shared.in_other_zone(node) {
+        if let Some(other) = in_other_zone(&self.shared, node) {
             let (_, send, recv) = other.open(&self.shared, node, lane).await.ok_or(NoAnswer::NotLinked)?;
             return ask_on(send, recv, subject, question).await;
         }

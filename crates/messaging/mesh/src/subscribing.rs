@@ -1,4 +1,4 @@
-//! Subscriptions to the whole mesh, and resuming them.
+//! Subscriptions to the whole mesh, resuming them, and the exchange of shared records, which uses one.
 
 pub(crate) mod catch_up;
 pub(crate) mod resume_token;

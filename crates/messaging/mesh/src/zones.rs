@@ -15,6 +15,7 @@ mod readers;
 mod reading;
 mod relay;
 mod remote;
+mod scope;
 mod serving;
 mod view;
 mod way;
@@ -28,7 +29,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, NodeId, Source, ZoneName};
-use bellwether_protocol::feature::Features;
+use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::MemberState;
 use bellwether_protocol::zones::{Directory, relays};
@@ -45,12 +46,10 @@ use self::remote::Remote;
 pub(crate) use self::serving::{answer, sender_if_addressed_here};
 pub(crate) use self::view::ZONES_WITHIN;
 use self::way::Way;
-pub(crate) use self::way::{LOST, NOT_PASSED_ON};
 use crate::gossip::Gossip;
+use crate::hooks;
 use crate::linking::turns::Turns;
-use crate::mesh::Mesh;
-use crate::network::identity::certified_zone;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// The state of a node that is in a zone. Hold at most one of its locks at a time.
 pub(crate) struct Zones {
@@ -160,43 +159,15 @@ impl RemoteNode {
     }
 }
 
-impl Shared {
-    /// The member with this name, if it is in another zone.
-    pub(crate) fn in_other_zone(&self, node: &NodeId) -> Option<RemoteNode> {
-        self.zones.as_ref()?.others.lock().get(node).cloned()
-    }
-
-    /// The zone of the node at the other end of a connection, if both have one and it is another one.
-    pub(crate) fn other_zone_of(&self, connection: &Connection) -> Option<ZoneName> {
-        let own = self.zone.as_ref()?;
-        certified_zone(connection).filter(|theirs| theirs != own)
-    }
-
-    /// Whether both ends of a connection are in the same zone. Two nodes without a zone are not.
-    pub(crate) fn shares_zone(&self, connection: &Connection) -> bool {
-        self.zone.is_some() && certified_zone(connection) == self.zone
-    }
-
-    /// Chooses up to `count` of the `members` of one zone as its ends of the lines with `other`.
-    fn relays<'a>(&self, other: &ZoneName, members: impl IntoIterator<Item = &'a NodeId>, count: usize) -> Vec<NodeId> {
-        self.lives.servers_first(relays(other, members, usize::MAX), count)
-    }
-}
-
 impl Mesh {
-    /// The zone of this node, if it has one.
-    pub fn zone(&self) -> Option<&ZoneName> {
-        self.shared.zone.as_ref()
-    }
-
     /// The zone of a member. `None` if it has none, or this node has none.
     pub fn zone_of(&self, node: &NodeId) -> Option<ZoneName> {
         let own = self.zone()?;
-        match self.shared.in_other_zone(node) {
+        match in_other_zone(&self.shared, node) {
             Some(other) => Some(other.remote.zone.clone()),
             None if view::is_in_zone(&self.shared, node) => Some(own.clone()),
             None if self.shared.members.any(|member| member.node == *node) => None,
-            None => self.shared.enrolled_zone(node).filter(|zone| zone != own),
+            None => hooks::enrolled_zone(&self.shared, node).filter(|zone| zone != own),
         }
     }
 
@@ -205,14 +176,15 @@ impl Mesh {
         let Some(zones) = &self.shared.zones else {
             return Vec::new();
         };
-        let (remotes, rolls) = (zones.remotes.lock().clone(), self.rolls());
+        let remotes = zones.remotes.lock().clone();
+        let rolls = hooks::rolls(self);
         let names = BTreeSet::from_iter(remotes.keys().chain(rolls.keys()).filter(|zone| **zone != zones.own));
         let status = |zone: &ZoneName| match remotes.get(zone) {
             Some(remote) => remote.status(&zones.own, rolls.get(zone), self.uptime()),
             None => Remote::unheard(zone, self.uptime()).status(&zones.own, rolls.get(zone), self.uptime()),
         };
         let all = names.into_iter().map(status);
-        all.filter(|other| other.state == "up" || !self.shared.is_zone_forgotten(&other.zone))
+        all.filter(|other| other.state == "up" || !hooks::is_zone_forgotten(&self.shared, &other.zone))
             .collect()
     }
 
@@ -260,6 +232,21 @@ impl Mesh {
         linked.retain(|node| !view::is_in_zone(&self.shared, node));
         linked
     }
+
+    /// The features of a node; `None` while the link to it is down.
+    pub fn features(&self, node: &NodeId) -> Option<Features> {
+        features_of(&self.shared, node)
+    }
+
+    /// Whether a node is known to lack a feature. A node without a link may have any.
+    pub fn is_without(&self, node: &NodeId, feature: Feature) -> bool {
+        self.features(node).is_some_and(|features| !features.has(feature))
+    }
+
+    /// How long subscribers and publishers wait for the first join, before they go on without it.
+    pub fn join_timeout(&self) -> Duration {
+        Duration::from_secs(5) + self.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN)
+    }
 }
 
 /// Starts the tasks of a node in a zone.
@@ -268,6 +255,35 @@ pub(crate) fn start(shared: &Arc<Shared>, gossip: Arc<Gossip>) {
     let supervisor = &shared.supervisor;
     supervisor.spawn_forever("zones", view::run(shared.clone(), zones.clone()));
     supervisor.spawn_forever("directory", directory::run(shared.clone(), zones.clone(), gossip));
+}
+
+/// The member with this name, if it is in another zone.
+pub(crate) fn in_other_zone(shared: &Shared, node: &NodeId) -> Option<RemoteNode> {
+    shared.zones.as_ref()?.others.lock().get(node).cloned()
+}
+
+/// The features of a node; `None` while the link to it is down.
+pub(crate) fn features_of(shared: &Shared, node: &NodeId) -> Option<Features> {
+    match in_other_zone(shared, node) {
+        Some(other) => other.features,
+        None => shared.links.to_node(node).map(|session| session.features),
+    }
+}
+
+/// Whether an address was dialed for a link lately, and is in another zone.
+pub(crate) fn is_elsewhere(shared: &Shared, address: SocketAddr) -> bool {
+    let zones = shared.zones.as_ref();
+    zones.is_some_and(|zones| zones.is_elsewhere(address, shared.started.elapsed()))
+}
+
+/// Chooses up to `count` of the `members` of one zone as its ends of the lines with `other`.
+fn choose_relays<'a>(
+    shared: &Shared,
+    other: &ZoneName,
+    members: impl IntoIterator<Item = &'a NodeId>,
+    count: usize,
+) -> Vec<NodeId> {
+    hooks::servers_first(shared, relays(other, members, usize::MAX), count)
 }
 
 /// Spawns a task that ends when the returned value is dropped.

@@ -14,7 +14,7 @@ use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
 use super::switch::Switch;
-use crate::serving::inbound;
+use crate::hooks;
 use crate::shared::Shared;
 
 /// Maximum number of packets of one lane that QUIC has not read yet. Further packets are dropped.
@@ -27,7 +27,7 @@ pub(super) fn open_endpoints(shared: &Arc<Shared>) -> io::Result<()> {
         Arc::new(TunnelSocket { switch, lane })
     });
     for endpoint in opened? {
-        let accept = inbound::accept(shared.clone(), endpoint, Arc::default());
+        let accept = hooks::accept_links(shared.clone(), endpoint);
         shared.supervisor.spawn_forever("accept carried", accept);
     }
     Ok(())

@@ -1,14 +1,12 @@
 //! What a node tells about its carried links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bellwether_message::NodeId;
 use bellwether_protocol::feature::Feature;
-use bellwether_protocol::life::{Life, MemberLife};
-use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::roster::Direction;
 
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// Metrics of the tunnels of a node.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -59,35 +57,6 @@ impl Mesh {
         };
         links.retain(|node, _| self.shared.members.any(|row| row.node == *node && row.inbound));
         links
-    }
-
-    /// The carriers that were the last to lead to these members, and may be among them. Empty if any of those carriers is alive,
-    /// or a member needed none. Carriers that are forgotten are left out.
-    pub fn lost_carriers_of<'a>(&self, members: impl IntoIterator<Item = &'a NodeId>) -> Vec<MemberLife> {
-        let (shared, carried, mut carriers) = (&self.shared, self.carried(), BTreeSet::<NodeId>::new());
-        for member in members {
-            // Links are not remembered over a restart, nor for longer than their members are listed.
-            let remembered = || {
-                let is_listed = shared.members.any(|row| row.node == *member);
-                shared
-                    .lives
-                    .carriers_of(&shared.own.node)
-                    .filter(|_| !is_listed)
-                    .map(Vec::from_iter)
-            };
-            match carried.get(member).cloned().or_else(remembered) {
-                Some(last) => carriers.extend(last),
-                None => return Vec::new(),
-            }
-        }
-        let is_alive =
-            |row: &Member| carriers.contains(&row.node) && matches!(row.state, MemberState::Own | MemberState::Alive);
-        if carriers.is_empty() || shared.members.any(is_alive) {
-            return Vec::new();
-        }
-        let mut lost = self.lives();
-        lost.retain(|carrier| carriers.contains(&carrier.node) && carrier.life != Life::Forgotten);
-        lost
     }
 
     /// Metrics of the tunnels.

@@ -159,10 +159,10 @@ impl TunnelStream {
         let certificate = chain.and_then(<[_]>::first).ok_or(io::ErrorKind::InvalidData)?.clone();
         let (node, zone) = node_and_zone(&certificate).ok_or(io::ErrorKind::InvalidData)?;
         if shared
-            .zones
+            .zone
             .as_ref()
             .zip(zone)
-            .is_some_and(|(zones, zone)| zones.own != zone)
+            .is_some_and(|(own, theirs)| *own != theirs)
         {
             return Err(io::Error::other("the node is in another zone"));
         }

@@ -9,8 +9,7 @@ use bellwether_protocol::replay::plan::Fate;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-use crate::mesh::Mesh;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// Longest time between two checks of the outcomes. No acknowledgement arrives for a message that a peer did not want
 /// any more when its turn came.

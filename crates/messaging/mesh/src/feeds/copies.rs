@@ -13,6 +13,7 @@ mod holders;
 mod kept;
 mod manage;
 mod restore;
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -34,6 +35,7 @@ pub(crate) use self::find::find_copies;
 use self::find::request;
 use self::holders::Holders;
 use self::kept::Kept;
+pub(crate) use self::status::{has_copies, lacks};
 use crate::feeds::confirmation::Outcome;
 use crate::shared::Shared;
 

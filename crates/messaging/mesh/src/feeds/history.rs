@@ -30,7 +30,7 @@ pub(crate) use self::serving::answer;
 use self::trends::TRENDS;
 pub use self::trends::{StoredTrends, Stretch, TrendFeed};
 use crate::blocking::on_disk;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// Interval at which new messages are taken from the backlogs. The node wakes up as often for gossip.
 const TICK: Duration = Duration::from_millis(200);

@@ -9,7 +9,8 @@ use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::replay::plan::Availability;
 use tokio::sync::watch;
 
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
+use crate::zones::in_other_zone;
 
 /// Interval at which it is checked whether feeds have come as far as a subscription that has left needs.
 const ARRIVAL_POLL: Duration = Duration::from_millis(2);
@@ -26,7 +27,7 @@ impl Mesh {
         let upstream = self.shared.sources.of(node);
         let is_linked = |source: &Source| {
             let session = self.shared.links.to_node(node);
-            let other = self.shared.in_other_zone(node);
+            let other = in_other_zone(&self.shared, node);
             session.is_some_and(|session| session.peer == *source) || (other.is_some() && member.outbound)
         };
         match upstream.filter(|_| member.inbound && member.state != MemberState::Down) {

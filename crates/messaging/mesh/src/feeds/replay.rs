@@ -6,6 +6,7 @@ mod local_feed;
 mod one_message;
 mod reading;
 mod received;
+mod request;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -21,18 +22,14 @@ use tokio::sync::mpsc;
 
 use self::ahead::Ahead;
 pub(crate) use self::ahead::PATIENCE;
-pub(crate) use self::answer::{AnswerError, answer, answer_with, finish, refuse};
+pub(crate) use self::answer::{answer, answer_with};
 pub(crate) use self::local_feed::LocalFeed;
 pub use self::one_message::find_message;
 use self::reading::Reading;
 use crate::linking::dial::LinkError;
 use crate::linking::reader::StreamError;
-use crate::mesh::Mesh;
 use crate::network::control_stream::ControlError;
-use crate::shared::Shared;
-
-/// Maximum number of replays that one connection carries at once. Further replays wait for their turn.
-pub(crate) const MAX_REPLAYS: usize = 16;
+use crate::shared::{Mesh, Shared};
 
 /// The answer of one source, which is read in the background. Dropping it ends the replay.
 pub(crate) struct Replay {

@@ -1,5 +1,5 @@
-//! Remembers members, and dials them when they are absent. The rules are in [`bellwether_protocol::known_members`]; the
-//! node stores them.
+//! Notes the members that are to be remembered, and dials them when they are absent. The rules are in
+//! [`bellwether_protocol::known_members`]; the node stores them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,9 +12,10 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::gossip::Gossip;
-use crate::mesh::Mesh;
+use crate::linking::addresses::is_own_address;
 use crate::network::host::SocketFactory;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
+use crate::zones::{in_other_zone, is_elsewhere};
 
 /// Interval at which the members are noted, and absent ones are dialed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,9 +28,11 @@ const GOSSIP_AT_ONCE: usize = 4;
 
 /// Never returns.
 pub(crate) async fn run(shared: Arc<Shared>, gossip: Arc<Gossip>) {
-    let (mut ticks, mut members) = (shared.wakeups.interval(CHECK_INTERVAL), shared.members.watch_all());
+    let mut ticks = shared.wakeups.interval(CHECK_INTERVAL);
+    let mut members = shared.members.watch_all();
     let mut own_zone = shared.members.watch_zone();
-    let (mut was_alone, mut has_logged) = (true, false);
+    let mut was_alone = true;
+    let mut has_logged = false;
     loop {
         let is_tick = tokio::select! {
             _ = ticks.tick() => true,
@@ -45,7 +48,7 @@ pub(crate) async fn run(shared: Arc<Shared>, gossip: Arc<Gossip>) {
         }
         if members.has_changed().unwrap_or(false) {
             members.mark_unchanged();
-            shared.note_members();
+            note_members(&shared);
         }
         dial_absent(&shared);
         if shared.started.elapsed() >= LOG_AFTER && !std::mem::replace(&mut has_logged, true) {
@@ -93,43 +96,20 @@ fn dial_absent(shared: &Arc<Shared>) {
         Some(zone) => !has_joined || !known_zones.contains(zone),
         None => listed.binary_search(&member.node).is_err(),
     };
-    let (is_alone, now) = (shared.members.is_alone(), shared.started.elapsed());
+    let is_alone = shared.members.is_alone();
+    let now = shared.started.elapsed();
     let due = shared.members.due_for_dial(is_sought, is_alone, now);
     for address in due {
-        if !shared.is_own_address(address) && !shared.is_in_other_zone(address) && !shared.supervisor.is_stopping() {
+        if !is_own_address(shared, address) && !is_elsewhere(shared, address) && !shared.supervisor.is_stopping() {
             shared.links.dial_once(shared, address);
         }
-    }
-}
-
-impl Shared {
-    /// Passes the present members to the remembered ones.
-    fn note_members(&self) {
-        let members = self.members.all().clone();
-        let living = members
-            .into_iter()
-            .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
-            .filter(|member| !self.lives.is_ephemeral(&member.node));
-        let living: Vec<_> = living
-            .filter_map(|member| {
-                Some(KnownMember {
-                    zone: self.in_other_zone(&member.node).map(|other| other.zone().clone()),
-                    node: member.node,
-                    epoch: member.epoch,
-                    address: self.carrying.host_address(member.address)?,
-                    has_left: false,
-                    version: Some(member.version),
-                })
-            })
-            .collect();
-        self.members.remember(&living);
     }
 }
 
 impl Mesh {
     /// Brings the [known members](Self::known_members) up to date. Otherwise they lag by up to a second.
     pub fn note_members(&self) {
-        self.shared.note_members();
+        note_members(&self.shared);
     }
 
     /// The remembered members that are absent and have not left, each with the reason if a dial has failed lately.
@@ -143,4 +123,26 @@ impl Mesh {
         };
         missing.into_iter().map(with_problem).collect()
     }
+}
+
+/// Passes the present members to the remembered ones.
+fn note_members(shared: &Shared) {
+    let members = shared.members.all().clone();
+    let living = members
+        .into_iter()
+        .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
+        .filter(|member| !shared.lives.is_ephemeral(&member.node));
+    let living: Vec<_> = living
+        .filter_map(|member| {
+            Some(KnownMember {
+                zone: in_other_zone(shared, &member.node).map(|other| other.zone().clone()),
+                node: member.node,
+                epoch: member.epoch,
+                address: shared.carrying.host_address(member.address)?,
+                has_left: false,
+                version: Some(member.version),
+            })
+        })
+        .collect();
+    shared.members.remember(&living);
 }

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::known_members::KnownMember;
-use bellwether_protocol::member::MemberState;
 use bellwether_protocol::own_address::{AddressSettings, HostAddress, HostNetwork, NoAddress, OwnAddresses, Route};
 use bellwether_protocol::seed::Seed;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::mesh::Mesh;
+use crate::linking::update::update;
 use crate::network::host::{SocketFactory, nowhere_like};
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// Interval at which the node checks that its host still has its address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,9 +102,7 @@ impl AddressKeeper {
             ticks.tick().await;
             let had_problem = shared.advertised.problem().is_some();
             let mut problem = self.gone(is_advertised_here);
-            let is_dialed = shared
-                .members
-                .any(|member| member.state != MemberState::Own && member.inbound);
+            let is_dialed = shared.members.is_dialed();
             // Nodes on the same host also dial a node on loopback.
             let may_be_misplaced = tick == 0 && (!is_dialed || self.is_on_loopback());
             if !self.settings.are_fixed() && (had_problem || problem.is_some() || may_be_misplaced) {
@@ -118,7 +115,7 @@ impl AddressKeeper {
                 };
             }
             if had_problem && problem.is_none() {
-                shared.dial_all_now();
+                dial_all_now(&shared);
             }
             shared.advertised.set_problem(problem);
             let address = shared
@@ -129,7 +126,7 @@ impl AddressKeeper {
                     true => tracing::info!(%address, "no other node has this node's address any more"),
                     false => tracing::info!(%address, "another node has this node's address: advertising a stand-in"),
                 }
-                shared.advertise_anew(address);
+                advertise_anew(&shared, address);
             }
         }
     }
@@ -178,30 +175,8 @@ impl AddressKeeper {
         );
         self.current = chosen;
         shared.carrying.on_moved(chosen.advertise);
-        shared.advertise_anew(chosen.advertise);
+        advertise_anew(shared, chosen.advertise);
         Ok(())
-    }
-}
-
-impl Shared {
-    /// Has the other nodes dial this node at another address.
-    fn advertise_anew(self: &Arc<Self>, address: SocketAddr) {
-        self.advertised.replace(address);
-        self.update(|roster, now| roster.on_moved(address, now));
-        // Peers learn the address from the hello of a link. Links from the listening port have not been closed.
-        for session in self.links.sessions() {
-            session.redial.cancel();
-        }
-        if let Some(zones) = &self.zones {
-            zones.exchange_now();
-        }
-        self.dial_all_now();
-    }
-
-    /// Ends the waits between dials: their failures say nothing about the host's present network.
-    fn dial_all_now(&self) {
-        self.members.dial_remembered_again();
-        self.links.dial_all_now();
     }
 }
 
@@ -210,4 +185,24 @@ impl Mesh {
     pub fn address_problem(&self) -> Option<NoAddress> {
         self.shared.advertised.problem()
     }
+}
+
+/// Has the other nodes dial this node at another address.
+fn advertise_anew(shared: &Arc<Shared>, address: SocketAddr) {
+    shared.advertised.replace(address);
+    update(shared, |roster, now| roster.on_moved(address, now));
+    // Peers learn the address from the hello of a link. Links from the listening port have not been closed.
+    for session in shared.links.sessions() {
+        session.redial.cancel();
+    }
+    if let Some(zones) = &shared.zones {
+        zones.exchange_now();
+    }
+    dial_all_now(shared);
+}
+
+/// Ends the waits between dials: their failures say nothing about the host's present network.
+fn dial_all_now(shared: &Shared) {
+    shared.members.dial_remembered_again();
+    shared.links.dial_all_now();
 }

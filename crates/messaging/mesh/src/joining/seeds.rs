@@ -10,8 +10,9 @@ use bellwether_protocol::seed::{Contact, Seed, SeedStatus};
 use tokio::task::JoinSet;
 
 use crate::gossip::Gossip;
-use crate::mesh::Mesh;
-use crate::shared::Shared;
+use crate::linking::addresses::{is_linked_from, is_linked_to, is_own_address};
+use crate::shared::{Mesh, Shared};
+use crate::zones::is_elsewhere;
 
 /// Interval at which the seeds are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +41,7 @@ pub(crate) async fn run(shared: Arc<Shared>, gossip: Arc<Gossip>, names: Vec<Str
             Some(ended) = lookups.join_next() => {
                 let Ok((index, result)) = ended else { continue };
                 if let Some(seed) = seeds.get_mut(index) {
-                    let is_own = |address| shared.is_own_address(address);
+                    let is_own = |address| is_own_address(&shared, address);
                     seed.on_lookup(result, is_own, shared.started.elapsed(), rand::random());
                 }
             }
@@ -58,14 +59,14 @@ pub(crate) async fn look_up(name: String) -> Result<Vec<SocketAddr>, String> {
 fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     let now = shared.started.elapsed();
     let is_alone = shared.members.is_alone();
-    let is_own = |address| shared.is_own_address(address);
+    let is_own = |address| is_own_address(shared, address);
     let contact = |address| {
         if is_own(address) {
             Contact::Own
-        } else if shared.is_in_other_zone(address) {
+        } else if is_elsewhere(shared, address) {
             Contact::Linked
-        } else if shared.is_linked_to(address) {
-            match shared.is_linked_from(address) {
+        } else if is_linked_to(shared, address) {
+            match is_linked_from(shared, address) {
                 true => Contact::Linked,
                 false => Contact::OneWay,
             }
@@ -73,7 +74,8 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
             shared.links.failure(address).map_or(Contact::Pending, Contact::Failed)
         }
     };
-    let (mut status, mut due_in_log) = (Vec::new(), Vec::new());
+    let mut status = Vec::new();
+    let mut due_in_log = Vec::new();
     for seed in &mut *seeds {
         let mut problem = seed.problem(contact, shared.advertised.address(), &shared.cluster, now);
         if shared.zone.is_some() {
@@ -106,17 +108,10 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     shared.members.set_has_no_seed(has_no_seed);
     // A node that has been found gets the time for an ordinary join.
     let is_found = !is_alone || shared.members.all().len() > 1;
-    let waits = shared.may_replace_seed() && now < if is_found { 2 * FOUND_WITHIN } else { FOUND_WITHIN };
+    let waits = may_replace_seed(shared) && now < if is_found { 2 * FOUND_WITHIN } else { FOUND_WITHIN };
     if has_no_seed && !shared.members.expects_any() && !waits {
         // This node has no seed but itself, so there is no other node to wait for.
         shared.members.mark_joined();
-    }
-}
-
-impl Shared {
-    /// Whether this node is its only seed, and its disk may be new.
-    fn may_replace_seed(&self) -> bool {
-        self.members.is_own_only_seed() && self.features.has(Feature::FirstJoin) && !self.lives.had_stopped_cleanly
     }
 }
 
@@ -124,6 +119,11 @@ impl Mesh {
     /// Whether the first join only waits for members to dial this node: it is its own seed and remembers nobody, so it may
     /// replace the seed of a running mesh. That wait ends by itself within seconds.
     pub fn waits_to_be_found(&self) -> bool {
-        !self.has_joined() && self.shared.may_replace_seed()
+        !self.has_joined() && may_replace_seed(&self.shared)
     }
+}
+
+/// Whether this node is its only seed, and its disk may be new.
+fn may_replace_seed(shared: &Shared) -> bool {
+    shared.members.is_own_only_seed() && shared.features.has(Feature::FirstJoin) && !shared.lives.had_stopped_cleanly
 }

@@ -15,8 +15,11 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream, TransportErrorC
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::hooks;
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::Link;
+use crate::linking::patience::patiently;
+use crate::linking::too_old::refuses_release_of;
 use crate::linking::writer::SendError;
 use crate::network::close::Close;
 use crate::network::control_stream::{self, ControlError};
@@ -65,14 +68,14 @@ pub(crate) fn dial<'a>(
     Box::pin(async move {
         let connection = connect(shared, (link, to), node, lane, turn).await?;
         // Before the hello, after which the node there would dial back.
-        if let Some(stranger) = node.is_none().then(|| shared.stranger_on(link, &connection)).flatten() {
+        if node.is_none()
+            && let Some(stranger) = hooks::stranger_on(shared, link, &connection)
+        {
             Close::Gone.close(&connection);
             return Err(LinkError::Stranger(stranger));
         }
         let within = WELCOME_WITHIN + connection.rtt() * 2;
-        let welcomed = shared
-            .patiently(within, exchange_hello(shared, &connection, lane, number))
-            .await;
+        let welcomed = patiently(shared, within, exchange_hello(shared, &connection, lane, number)).await;
         // Keys may have been removed since the handshake.
         if !shared.endpoints.trusts(&connection) {
             Close::KeyRemoved.close(&connection);
@@ -182,7 +185,7 @@ pub(crate) async fn exchange_hello(
     lane: Lane,
     link: u64,
 ) -> Result<(SendStream, RecvStream, Welcome), LinkError> {
-    if shared.refuses_release_of(connection) {
+    if refuses_release_of(shared, connection) {
         // Any other reason before a hello would make that node count this one among its unauthenticated peers.
         Close::Gone.close(connection);
         return Err(LinkError::TooOld);

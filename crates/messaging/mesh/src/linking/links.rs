@@ -16,9 +16,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 pub(crate) use self::link::{Command, Link};
+use crate::hooks;
 use crate::linking::dial_limits::Distance;
 use crate::linking::session::Session;
-use crate::serving::outbound;
 use crate::shared::Shared;
 
 /// Dials in a row that must lead back to this node before an address counts as its own. A balancer may choose it by chance.
@@ -352,7 +352,7 @@ impl Table {
         self.by_address.insert(link.address, link.clone());
         shared
             .supervisor
-            .spawn("link", outbound::run(shared.clone(), link.clone(), inbox));
+            .spawn("link", hooks::run_link(shared.clone(), link.clone(), inbox));
         link
     }
 }
@@ -365,7 +365,7 @@ pub(crate) fn send_gossip(shared: &Arc<Shared>, to: SocketAddr, message: Vec<u8>
     if let Some(link) = link.filter(|link| link.is_up()) {
         return link.queue_gossip(message);
     }
-    if shared.is_in_other_zone(to) {
+    if hooks::is_elsewhere(shared, to) {
         return;
     }
     // Gossip keeps epochs for minutes after their end. Their addresses are not dialed any more, unless another node is

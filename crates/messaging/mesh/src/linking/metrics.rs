@@ -1,4 +1,4 @@
-//! Metrics of links, as measured by their connections, and of gossip.
+//! Metrics of links, as measured by their connections.
 
 use std::time::Duration;
 
@@ -32,17 +32,6 @@ pub struct LaneFigures {
     pub congestion_window_bytes: u64,
     /// Largest UDP payload in bytes that is known to pass.
     pub mtu_bytes: u16,
-}
-
-/// Counts of gossip messages since the node started.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct GossipFigures {
-    /// Messages passed to links.
-    pub sent: u64,
-    /// Messages read from links.
-    pub received: u64,
-    /// Messages read, but dropped because the inbox was full. Gossip repeats them.
-    pub dropped: u64,
 }
 
 impl LaneFigures {

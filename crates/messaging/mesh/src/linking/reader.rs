@@ -12,9 +12,9 @@ use bellwether_protocol::lane::Lane;
 use bytes::Bytes;
 use quinn::RecvStream;
 
+use crate::linking::requests::{LOST, NOT_PASSED_ON};
 use crate::linking::sources::Upstream;
 use crate::shared::Shared;
-use crate::zones::{LOST, NOT_PASSED_ON};
 
 /// Number of bytes that are taken at once while a stream brings more. It is small so that the capacity of the
 /// subscriptions' buffers is checked in between.

@@ -25,12 +25,13 @@ use crate::linking::dial::{Dialed, LinkError, dial};
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::{Command, Link};
 use crate::linking::metrics::{LaneFigures, LinkFigures};
+use crate::linking::peer_zone::shares_zone;
+use crate::linking::requests::MAX_QUESTIONS;
 use crate::linking::turns::Turns;
 use crate::linking::writer::FeedWriter;
 use crate::members::away::state_in;
 use crate::network::close::Close;
 use crate::network::identity::certified_features;
-use crate::questions::MAX_QUESTIONS;
 use crate::shared::Shared;
 
 /// Shortest and longest delay between attempts to open a lane of a link that is up.
@@ -78,7 +79,7 @@ impl Session {
             redial: CancellationToken::new(),
             number,
             features: certified_features(&dialed.connection),
-            shares_zone: shared.shares_zone(&dialed.connection),
+            shares_zone: shares_zone(shared, &dialed.connection),
             lanes: Lane::ALL.map(|lane| {
                 let open = (lane == Lane::Urgent).then(|| dialed.connection.clone());
                 LaneConnection(Mutex::new(Arc::new(OnceCell::new_with(open))))
@@ -262,7 +263,8 @@ impl Session {
             let state = state_in(members, &self.peer.node);
             matches!(state, Some(MemberState::Suspect | MemberState::Down))
         };
-        let (limits, mut members) = (&shared.dial_limits, shared.members.watch_all());
+        let limits = &shared.dial_limits;
+        let mut members = shared.members.watch_all();
         loop {
             let was_silent = is_silent(&members.borrow());
             // Cannot fail, because `shared` owns the sender.

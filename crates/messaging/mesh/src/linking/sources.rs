@@ -6,11 +6,11 @@ use bellwether_broker::Scope;
 use bellwether_lock::Mutex;
 use bellwether_message::{KeyId, Source};
 use bellwether_protocol::lane::Lane;
-use bellwether_protocol::upstream::{self, Carrier, LinkRefused};
+use bellwether_protocol::upstream::{self, Carrier, LinkRefused, PastEpoch};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// One source, with the connections that carry its feeds.
 pub(crate) type Upstream = upstream::Upstream<SourceConnections>;
@@ -52,30 +52,43 @@ impl SourceConnections {
     }
 }
 
-impl Shared {
-    /// Accepts a connection of a source, which has to end with the returned token. On the urgent lane, this is a new
-    /// link; on other lanes, a further lane of the present link.
-    pub(crate) fn accept_lane(
-        &self,
-        source: &Source,
-        link: u64,
-        lane: Lane,
-        scope: Scope,
-    ) -> Result<(Arc<Upstream>, CancellationToken), LinkRefused> {
-        let upstream = match lane {
-            Lane::Urgent => {
-                let before = self.sources.known_epoch(&source.node);
-                let upstream = self
-                    .sources
-                    .accept_link_in(scope, source, link, self.members.has_joined())?;
-                if before.is_some_and(|before| before < source.epoch) {
-                    self.confirmations.send_replace(());
-                }
-                upstream
+/// Accepts a connection of a source, which has to end with the returned token. On the urgent lane, this is a new
+/// link; on other lanes, a further lane of the present link.
+pub(crate) fn accept_lane(
+    shared: &Shared,
+    source: &Source,
+    link: u64,
+    lane: Lane,
+    scope: Scope,
+) -> Result<(Arc<Upstream>, CancellationToken), LinkRefused> {
+    let upstream = match lane {
+        Lane::Urgent => {
+            let before = shared.sources.known_epoch(&source.node);
+            let has_joined = shared.members.has_joined();
+            let upstream = shared.sources.accept_link_in(scope, source, link, has_joined)?;
+            if before.is_some_and(|before| before < source.epoch) {
+                shared.confirmations.send_replace(());
             }
-            Lane::Events | Lane::Bulk => self.sources.of_link(source, link)?,
-        };
-        let token = upstream.carrier.replace(lane);
-        Ok((upstream, token))
+            upstream
+        }
+        Lane::Events | Lane::Bulk => shared.sources.of_link(source, link)?,
+    };
+    let token = upstream.carrier.replace(lane);
+    Ok((upstream, token))
+}
+
+impl Mesh {
+    /// Current epochs of other nodes whose feeds arrive here, sorted by node id. Some of them may be down.
+    pub(crate) fn sources(&self) -> Vec<Arc<Source>> {
+        let all = self.shared.sources.all();
+        all.iter().map(|upstream| upstream.source.clone()).collect()
+    }
+
+    /// Epochs of other nodes that are over, the last one of each node, with how far their feeds came. Sorted by node
+    /// id.
+    pub(crate) fn past_epochs(&self) -> Vec<PastEpoch> {
+        let mut past = self.shared.sources.past_epochs();
+        past.retain(|past| !self.is_limited_to_zone || past.scope == Scope::Zone);
+        past
     }
 }

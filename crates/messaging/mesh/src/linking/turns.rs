@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bellwether_message::user_share::for_users;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::feeds::replay::MAX_REPLAYS;
+use crate::linking::requests::MAX_REPLAYS;
 
 /// The turns of one connection. Clones share them.
 #[derive(Debug, Clone)]

@@ -10,10 +10,12 @@ use bellwether_protocol::member::{MemberState, row_of};
 use bellwether_protocol::replay::plan::Fate;
 use bellwether_protocol::roster::KEEP_DOWN;
 
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// A node whose end this node has not seen may have published for this long after it announced its stop.
 const STOP_TAKES: Duration = Duration::from_secs(30);
+/// Interval at which the nodes that do not run are noted.
+const NOTE_EVERY: Duration = Duration::from_secs(1);
 
 /// A node that does not run, or cannot be reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -153,6 +155,24 @@ impl Mesh {
             None if notice.parting == Parting::Forgotten => announced,
             None if own_start > announced => own_start.min(announced.after(STOP_TAKES)),
             None => announced.after(STOP_TAKES),
+        }
+    }
+
+    /// The other nodes that belong to the mesh, in all zones, sorted. The [absent](Self::absent_members) ones are among them,
+    /// so that answers can name them as missing.
+    pub fn others(&self) -> Vec<NodeId> {
+        let all: BTreeSet<NodeId> = self.recent_others().into_iter().chain(self.absent_members()).collect();
+        all.into_iter().collect()
+    }
+
+    /// Notes since when nodes are gone. Never returns.
+    pub(crate) async fn note_absences(self) {
+        let mut ticks = self.interval(NOTE_EVERY);
+        loop {
+            ticks.tick().await;
+            let absent = self.absent_lives().into_iter().map(|gone| (gone.node, gone.epoch));
+            self.shared.members.note_absent(absent);
+            self.tick_clocks();
         }
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bellwether_message::ZoneName;
 use bellwether_protocol::lane::Lane;
 
-use crate::mesh::Mesh;
 use crate::questions::Subject;
+use crate::shared::Mesh;
 
 /// Asks for the zones that a node knows and has never reached.
 const NEVER_REACHED: Subject<(), Vec<ZoneName>> =

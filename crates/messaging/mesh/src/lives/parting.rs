@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::PublishedUntil;
-use bellwether_message::{Instance, NodeId, ZoneName};
+use bellwether_message::{NodeId, ZoneName};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::life::{Life, MemberLife, Notice, Parting};
 use bellwether_protocol::member::MemberState;
@@ -12,9 +12,11 @@ use futures_core::future::BoxFuture;
 use serde_json::Value;
 
 use super::notice_entry;
-use crate::mesh::Mesh;
+use super::notices::{correct_own_notice, drop_parted, learn_notices, stops_with_all, write_entries};
 use crate::questions::Subject;
 use crate::records::register::Record;
+use crate::shared::Mesh;
+use crate::zones::in_other_zone;
 
 /// Gives a node notices. Publishing them would not tell the sender when they have arrived.
 const NOTICES: Subject<Vec<Record>, ()> = Subject::new("notices", Lane::Urgent).within(Duration::from_millis(500));
@@ -102,7 +104,7 @@ impl Mesh {
         let weak = Arc::downgrade(&self.shared);
         let of_notices = weak.clone();
         self.answer(&NOTICES, move |records| {
-            std::future::ready(of_notices.upgrade().map(|shared| shared.learn_notices(records)))
+            std::future::ready(of_notices.upgrade().map(|shared| learn_notices(&shared, records)))
         });
         self.answer(&STOP, move |()| {
             std::future::ready(
@@ -123,7 +125,7 @@ impl Mesh {
         entries: Vec<(String, Option<Value>)>,
         to: impl Fn(&NodeId) -> bool,
     ) -> BoxFuture<'static, ()> {
-        let records = self.shared.write_entries(entries, self.shared.broker.timestamp());
+        let records = write_entries(&self.shared, entries, self.shared.broker.timestamp());
         self.publish_notices();
         self.give(&records, self.linked_and_alive().into_iter().filter(to))
     }
@@ -163,40 +165,12 @@ impl Mesh {
         });
         let notice = earlier.unwrap_or_else(|| notice_about(&member, parting, self, back_within));
         *lives.intent.lock() = Some(notice.clone());
-        let is_near = |node: &NodeId| self.shared.in_other_zone(node).is_none();
+        let is_near = |node: &NodeId| in_other_zone(&self.shared, node).is_none();
         self.tell(vec![(own.node.clone(), Some(notice))], is_near)
     }
 
-    /// Adds to the announced stop until when this node has published, so that replays know whether they lack anything of it.
-    /// Call it once all publishes are refused.
-    pub fn announce_published(&self) -> BoxFuture<'static, ()> {
-        let (lives, behind) = (self.lives(), self.clock_behind());
-        let is_lasting = |node: &NodeId| {
-            lives
-                .iter()
-                .any(|of| of.node == *node && of.life.stays() && !of.is_ephemeral)
-        };
-        let mut kept = Vec::from_iter(self.shared.copies.iter().flat_map(|copies| copies.kept_for_others()));
-        kept.retain(|(_, writer, bytes)| *bytes > 0 && !is_lasting(writer));
-        let with_copies = |(instance, own): (Instance, Option<PublishedUntil>)| {
-            // A replay misses a lasting member by itself. Only this node's name stands for the copies of other writers.
-            let held = self
-                .shared
-                .history
-                .as_ref()
-                .and_then(|history| history.latest_except(instance, is_lasting));
-            let is_kept = kept.iter().any(|(of, ..)| *of == instance);
-            let held = held.max(is_kept.then(|| self.shared.broker.timestamp()));
-            let held = held.map(|latest| PublishedUntil::end_of(self.shared.own.epoch, latest));
-            Some(
-                own.into_iter()
-                    .chain(held)
-                    .reduce(PublishedUntil::merged)?
-                    .by_clock(behind),
-            )
-        };
-        let own = Instance::ALL.into_iter().zip(self.shared.broker.published_until());
-        let published = Vec::from_iter(own.map(with_copies));
+    /// Adds to the announced stop until when this node has published in each instance, and tells all members.
+    pub(crate) fn tell_published(&self, published: Vec<Option<PublishedUntil>>) -> BoxFuture<'static, ()> {
         let notice = self.shared.lives.intent.lock().as_mut().map(|notice| {
             notice.published = published;
             (self.shared.own.node.clone(), Some(notice.clone()))
@@ -209,12 +183,12 @@ impl Mesh {
         let mut intent = self.shared.lives.intent.lock();
         intent.take_if(|notice| notice.parting == Parting::Retires);
         drop(intent);
-        self.shared.correct_own_notice();
+        correct_own_notice(&self.shared);
     }
 
     /// Whether this node stops together with the whole mesh, so that its streams stay where they are.
     pub fn stops_with_all(&self) -> bool {
-        self.shared.stops_with_all()
+        stops_with_all(&self.shared)
     }
 
     /// Tells all members that the whole mesh stops, and then asks each of the others to stop. Returns those that go on
@@ -269,7 +243,7 @@ impl Mesh {
         let notice = |member: &MemberLife| notice_about(member, Parting::Forgotten, self, None);
         let notices = down.iter().map(|member| (member.node.clone(), Some(notice(member))));
         self.tell(notices.collect(), |_| true).await;
-        self.shared.drop_parted();
+        drop_parted(&self.shared);
         Ok(down.into_iter().map(|member| member.node).collect())
     }
 
@@ -296,7 +270,7 @@ impl Mesh {
         }
         let notice = notice_about(&member, Parting::Forgotten, self, None);
         self.tell(vec![(node.clone(), Some(notice))], |_| true).await;
-        self.shared.drop_parted();
+        drop_parted(&self.shared);
         Ok(())
     }
 }

@@ -9,7 +9,8 @@ use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::roster::Unlinked;
 use tokio::sync::watch;
 
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
+use crate::zones::in_other_zone;
 
 /// When a cut begins or ends, many links change within this time. Clients are told once.
 const SETTLE_FOR: Duration = Duration::from_millis(300);
@@ -31,7 +32,7 @@ impl Mesh {
     /// The nodes of this zone that run, as their gossip shows, and with which a link is missing in either direction.
     pub fn unlinked(&self) -> Vec<Unlinked> {
         let mut unlinked = self.shared.members.roster().unlinked();
-        unlinked.retain(|other| self.shared.in_other_zone(&other.node).is_none());
+        unlinked.retain(|other| in_other_zone(&self.shared, &other.node).is_none());
         unlinked
     }
 
@@ -89,7 +90,8 @@ impl Mesh {
 
     /// Notifies the [watchers](Self::watch_reach) of changes. Never returns.
     pub(crate) async fn announce_reach(self) {
-        let (mut members, mut remembered) = (self.watch_members(), self.watch_known_members());
+        let mut members = self.watch_members();
+        let mut remembered = self.watch_known_members();
         let mut before = None;
         loop {
             members.mark_unchanged();

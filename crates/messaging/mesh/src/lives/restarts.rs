@@ -14,9 +14,8 @@ use bellwether_protocol::member::MemberState;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::mesh::Mesh;
 use crate::questions::Subject;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// Tells a node the earlier epochs of the sender. Answered with whether they were taken, which needs the sender's link.
 const RESTARTS: Subject<Restarts, bool> = Subject::new("restarts", Lane::Urgent).within(Duration::from_secs(2));
@@ -32,23 +31,11 @@ struct Restarts {
     now: Timestamp,
 }
 
-impl Shared {
-    fn on_restarts(&self, restarts: &Restarts) -> bool {
-        let Some(upstream) = self.sources.of(&restarts.node) else {
-            return false;
-        };
-        // Never moved back: a clock that is ahead now may have been right then.
-        let ahead = self.broker.timestamp().since(restarts.now);
-        upstream.earlier.lock().merge(&restarts.earlier, ahead, Epoch(u64::MAX));
-        true
-    }
-}
-
 impl Mesh {
     pub(super) fn share_restarts(&self) {
         let weak = Arc::downgrade(&self.shared);
         self.answer(&RESTARTS, move |restarts| {
-            std::future::ready(weak.upgrade().map(|shared| shared.on_restarts(&restarts)))
+            std::future::ready(weak.upgrade().map(|shared| on_restarts(&shared, &restarts)))
         });
         if self.shared.broker.earlier_epochs().next().is_some() {
             self.shared
@@ -102,4 +89,14 @@ impl Mesh {
         all.merge(&noted, Duration::ZERO, epoch);
         all
     }
+}
+
+fn on_restarts(shared: &Shared, restarts: &Restarts) -> bool {
+    let Some(upstream) = shared.sources.of(&restarts.node) else {
+        return false;
+    };
+    // Never moved back: a clock that is ahead now may have been right then.
+    let ahead = shared.broker.timestamp().since(restarts.now);
+    upstream.earlier.lock().merge(&restarts.earlier, ahead, Epoch(u64::MAX));
+    true
 }

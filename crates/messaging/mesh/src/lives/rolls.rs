@@ -11,11 +11,12 @@ use bellwether_protocol::member::{Member, MemberState, row_of};
 use bellwether_protocol::zones::{Enrolled, Roll, RollChange, Rolls, RunningHost};
 use serde_json::Value;
 
+use super::notices::{drop_parted, write_timed};
 use super::parting::notice_about;
-use super::{ForgetError, State, notice_entry};
-use crate::mesh::Mesh;
+use super::{ForgetError, Lives, State, notice_entry};
 use crate::records::register::Register;
-use crate::shared::Shared;
+use crate::shared::Mesh;
+use crate::zones::in_other_zone;
 
 /// Beginnings of the keys `host/NODE`, `reached/READER/ZONE` and `forgotten/ZONE`.
 const HOST: &str = "host/";
@@ -64,21 +65,21 @@ fn entry(change: RollChange) -> (String, Option<Value>) {
     }
 }
 
-impl Shared {
+impl Lives {
     /// Whether a zone has hosts on its roll, and was not shut down.
     pub(crate) fn expects_zone(&self, zone: &ZoneName) -> bool {
-        let state = self.lives.register.read();
+        let state = self.register.read();
         state.by_zone.get(zone).is_some_and(|roll| !roll.has_stopped())
     }
 
     pub(crate) fn is_zone_forgotten(&self, zone: &ZoneName) -> bool {
-        let state = self.lives.register.read();
+        let state = self.register.read();
         state.rolls.forgotten.contains(zone) && !state.by_zone.contains_key(zone)
     }
 
     /// The zone on whose roll a host is.
     pub(crate) fn enrolled_zone(&self, node: &NodeId) -> Option<ZoneName> {
-        self.lives.register.read().rolls.hosts.get(node)?.host.zone.clone()
+        self.register.read().rolls.hosts.get(node)?.host.zone.clone()
     }
 }
 
@@ -91,7 +92,7 @@ impl Mesh {
 
     /// Whether a zone, or the last of its hosts, was forgotten, and has not returned.
     pub fn is_zone_forgotten(&self, zone: &str) -> bool {
-        ZoneName::new(zone).is_ok_and(|zone| self.shared.is_zone_forgotten(&zone))
+        ZoneName::new(zone).is_ok_and(|zone| self.shared.lives.is_zone_forgotten(&zone))
     }
 
     /// The members that this node has not found running, each in its last epoch: the hosts on the rolls, and the `remembered`
@@ -132,7 +133,7 @@ impl Mesh {
     /// Brings the rolls up to date, with the `running` hosts of the own zone. Only their keeper calls it.
     pub(super) fn write_rolls(&self, mut running: Vec<RunningHost>) {
         let far = |member: Member| {
-            let other = self.shared.in_other_zone(&member.node)?;
+            let other = in_other_zone(&self.shared, &member.node)?;
             let is_lasting = other.features.map(|of| !of.has(Feature::Ephemeral))?;
             let host = KnownMember {
                 node: member.node,
@@ -149,8 +150,8 @@ impl Mesh {
             let state = self.shared.lives.register.read();
             state.rolls.due(self.zone(), &running, &state.notices)
         };
-        self.shared
-            .write_timed(due.into_iter().map(|change| (time_of(&change), entry(change))));
+        let entries = due.into_iter().map(|change| (time_of(&change), entry(change)));
+        write_timed(&self.shared, entries);
     }
 
     /// Gives up a zone that has stopped or is unreachable, with all its hosts. Returns their names. Succeeds if that was done
@@ -189,7 +190,7 @@ impl Mesh {
         let all = remembered.into_iter().map(MemberLife::remembered).chain(self.lives());
         let mut hosts = BTreeMap::from_iter(all.map(|host| (host.node.clone(), host)));
         hosts.retain(|_, host| host.zone.as_ref() == Some(zone) && matches!(host.life, Life::Down | Life::Stopped));
-        if status.is_none() && hosts.is_empty() && !shared.is_zone_forgotten(zone) {
+        if status.is_none() && hosts.is_empty() && !shared.lives.is_zone_forgotten(zone) {
             return Err(ForgetError::UnknownZone { zone: zone.clone() });
         }
         let forgetting = shared.lives.register.read().rolls.forgetting(zone);
@@ -202,7 +203,7 @@ impl Mesh {
         let mut entries = Vec::from_iter(hosts.values().map(notice).map(notice_entry));
         entries.extend(forgetting.into_iter().map(entry));
         self.tell_entries(entries, |_| true).await;
-        shared.drop_parted();
+        drop_parted(shared);
         Ok(hosts.into_keys().collect())
     }
 }

@@ -11,8 +11,9 @@ use bellwether_protocol::feature::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Lives;
-use crate::mesh::Mesh;
+use super::notices::write_entries;
 use crate::records::register::Register;
+use crate::shared::Mesh;
 
 /// Beginning of the key of a record. The name of the node follows.
 const KEY: &str = "undialable/";
@@ -67,20 +68,22 @@ impl Mesh {
         } else {
             return;
         };
-        shared.write_entries([(format!("{KEY}{own}"), value)], shared.broker.timestamp());
+        write_entries(shared, [(format!("{KEY}{own}"), value)], shared.broker.timestamp());
     }
 
     /// Removes the records of former members. Only the registrar calls it.
     pub(super) fn prune_undialable(&self) {
         let mut gone = self.shared.lives.register.read().undialable.clone();
         gone.retain(|node, Undialable { zone, .. }| {
-            let is_of_forgotten = zone.as_ref().is_some_and(|zone| self.shared.is_zone_forgotten(zone));
+            let is_of_forgotten = zone
+                .as_ref()
+                .is_some_and(|zone| self.shared.lives.is_zone_forgotten(zone));
             *node != self.shared.own.node && (zone.as_ref() == self.zone() || is_of_forgotten)
         });
         for member in self.others() {
             gone.remove(&member);
         }
         let entries = gone.keys().map(|node| (format!("{KEY}{node}"), None));
-        self.shared.write_entries(entries, Timestamp::from_millis(0));
+        write_entries(&self.shared, entries, Timestamp::from_millis(0));
     }
 }

@@ -3,7 +3,7 @@
 use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::known_members::KnownMember;
 
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 impl Mesh {
     /// The version of an epoch, from the list of members, its notice, the roll of its zone, or the remembered members.

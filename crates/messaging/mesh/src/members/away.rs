@@ -10,12 +10,10 @@ use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::member::{Member, MemberState, row_of};
 
 use super::Members;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// A node that is no member any more may be restarting for this long, so requests that need it still wait.
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
-/// Interval at which the nodes that do not run are noted.
-const NOTE_EVERY: Duration = Duration::from_secs(1);
 
 /// The [absent](Mesh::absent_lives) nodes, each with its last epoch and the uptime at which that was noted.
 #[derive(Debug, Default)]
@@ -86,17 +84,6 @@ impl Mesh {
     /// Waits for something that needs a node. `None` if that node [is away](Self::is_away), and as soon as it is found down.
     pub fn unless_away<T>(&self, node: &NodeId, waiting: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
         self.shared.members.unless_away(node, waiting)
-    }
-
-    /// Notes since when nodes are gone. Never returns.
-    pub(crate) async fn note_absences(self) {
-        let mut ticks = self.interval(NOTE_EVERY);
-        loop {
-            ticks.tick().await;
-            let absent = self.absent_lives().into_iter().map(|gone| (gone.node, gone.epoch));
-            self.shared.members.note_absent(absent);
-            self.tick_clocks();
-        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bellwether_broker::Moment;
 use bellwether_message::Timestamp;
 
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// A clock that differs by more counts as if it differed by this much. Otherwise one host that starts in 1970 would put the
 /// whole past in doubt.
@@ -57,7 +57,8 @@ impl Mesh {
 
     /// Call this once a second.
     pub(crate) fn tick_clocks(&self) {
-        let (now, ticks) = (self.earliest_now(), &mut self.shared.members.clocks.lock().ticks);
+        let now = self.earliest_now();
+        let ticks = &mut self.shared.members.clocks.lock().ticks;
         if ticks.len() == NOTICED_WITHIN {
             ticks.pop_front();
         }
@@ -79,7 +80,8 @@ impl Mesh {
 
     /// A recent moment, by the earliest clock, at which all members were running that count as alive now.
     pub(crate) fn settled(&self) -> Option<Moment> {
-        let (now, tick) = (self.earliest_now(), *self.shared.members.clocks.lock().ticks.front()?);
+        let now = self.earliest_now();
+        let tick = *self.shared.members.clocks.lock().ticks.front()?;
         let time = tick.time.min(now.time.before(now.uptime.saturating_sub(tick.uptime)));
         Some(Moment { time, ..tick })
     }

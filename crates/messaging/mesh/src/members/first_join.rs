@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Members;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 impl Members {
     /// See [`Mesh::has_joined`].

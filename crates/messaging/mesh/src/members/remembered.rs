@@ -10,7 +10,7 @@ use bellwether_protocol::known_members::{KnownMember, KnownMembers};
 use tokio::sync::watch;
 
 use super::Members;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 impl Members {
     /// Locks the remembered members for reading. Take no other lock meanwhile.

@@ -8,9 +8,9 @@ use bellwether_message::NodeId;
 use futures_core::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::Mesh;
 use crate::linking::links::Command;
 use crate::network::close::{Close, FOR_GOOD};
+use crate::shared::Mesh;
 use crate::zones;
 
 /// Interval at which a draining node checks whether its peers have everything.

@@ -11,8 +11,9 @@ use bellwether_protocol::member::MemberState;
 use tokio::sync::watch;
 
 use crate::members::away::state_in;
-use crate::mesh::Mesh;
 use crate::network::identity::{Identity, IdentityError};
+use crate::shared::Mesh;
+use crate::zones::in_other_zone;
 
 /// The keys of another member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +59,7 @@ impl Mesh {
 
     /// The keys of the other members, sorted by node id. An absent member counts as down, and its keys are unknown.
     pub fn member_keys(&self) -> Vec<MemberKeys> {
-        let keys = |node: &NodeId| match self.shared.in_other_zone(node) {
+        let keys = |node: &NodeId| match in_other_zone(&self.shared, node) {
             Some(other) => Some(other.keys?.into_iter().map(KeyId).collect()),
             None => self.shared.sources.of(node)?.carrier.keys.lock().clone(),
         };

@@ -17,11 +17,12 @@ use bellwether_protocol::outgoing_feed::OutgoingFeed;
 use bytes::{BufMut, BytesMut};
 use quinn::{Connection, ReadError, RecvStream, VarInt};
 
-use crate::mesh::{Mesh, MeshSettings};
+use crate::mesh::MeshSettings;
 use crate::network::control_stream;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::host::UdpSockets;
 use crate::network::identity::{COMMON_NAME, Identity, certified_features};
+use crate::shared::Mesh;
 use crate::supervisor::Supervisor;
 use crate::testing::{broker, source};
 use crate::wakeup_schedule::WakeupSchedule;

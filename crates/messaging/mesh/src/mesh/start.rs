@@ -22,7 +22,6 @@ use futures_core::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::Mesh;
 use crate::carrying::{self, Carrying};
 use crate::feeds::copies::{Copies, CopySettings};
 use crate::feeds::history::NodeHistory;
@@ -39,7 +38,7 @@ use crate::network::identity::{Identity, IdentityError};
 use crate::network::unauthenticated::UnauthenticatedPeers;
 use crate::questions::Answerers;
 use crate::questions::work_stream::WorkStream;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 use crate::supervisor::Supervisor;
 use crate::wakeup_schedule::WakeupSchedule;
 use crate::zones::Zones;
@@ -200,18 +199,7 @@ impl Mesh {
                 is_limited_to_zone: false,
                 memory_of_user: None,
             };
-            // Before the first link, so that no peer's question is refused.
-            this.start_catch_ups();
-            this.start_lives();
-            this.answer_about_zones();
-            this.answer_for_history();
-            this.shared
-                .supervisor
-                .spawn_forever("reach", this.clone().announce_reach());
-            this.shared
-                .supervisor
-                .spawn_forever("absences", this.clone().note_absences());
-            this.shared.spawn_tasks(Arc::new(gossip), seeds, keeper);
+            this.spawn_tasks(Arc::new(gossip), seeds, keeper);
             if let Some(port) = tcp_port {
                 tracing::info!(%address, "carrying for other nodes, on TCP");
                 let accept = carrying::accept(this.shared.clone(), address, port);

@@ -1,15 +1,13 @@
 //! Asks several nodes: all at once, and only those that can answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bellwether_message::NodeId;
-use bellwether_protocol::member::MemberState;
 use tokio::task::JoinSet;
 
 use super::{NoAnswer, Subject, Wire};
-use crate::mesh::Mesh;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// A question that several nodes are asked. Dropping it withdraws the question.
 #[derive(Debug)]
@@ -56,48 +54,7 @@ impl<A: 'static> Asked<A> {
     }
 }
 
-impl Shared {
-    /// See [`Mesh::ask_each`].
-    pub(crate) fn ask_each<A: Send + 'static, F>(
-        self: &Arc<Self>,
-        nodes: impl IntoIterator<Item = NodeId>,
-        mut ask: impl FnMut(NodeId) -> F,
-    ) -> Asked<A>
-    where
-        F: Future<Output = Result<A, NoAnswer>> + Send + 'static,
-    {
-        let mut asked = Asked::default();
-        for node in nodes {
-            if self.members.is_away(&node) {
-                asked.missing.insert(node, NoAnswer::Away);
-                continue;
-            }
-            let (shared, asking) = (self.clone(), Box::pin(ask(node.clone())));
-            asked.open.spawn(async move {
-                let answer = shared.members.unless_away(&node, asking).await;
-                (node, answer.unwrap_or(Err(NoAnswer::Lost)))
-            });
-        }
-        asked
-    }
-}
-
 impl Mesh {
-    /// The other nodes that belong to the mesh, in all zones, sorted. The [absent](Self::absent_members) ones are among them,
-    /// so that answers can name them as missing.
-    pub fn others(&self) -> Vec<NodeId> {
-        let all: BTreeSet<NodeId> = self.recent_others().into_iter().chain(self.absent_members()).collect();
-        all.into_iter().collect()
-    }
-
-    /// The other members that run, or have been down for less than five minutes. Only for questions about what lasts no longer,
-    /// or about what every node knows.
-    pub fn recent_others(&self) -> Vec<NodeId> {
-        let others = self.members().into_iter();
-        let others = others.filter(|member| member.state != MemberState::Own);
-        others.map(|member| member.node).collect()
-    }
-
     /// Asks nodes at the same time, in a way of the caller's choice. `ask` is not called for a node that
     /// [is away](Self::is_away), and its future is dropped when its node is found down.
     pub fn ask_each<A: Send + 'static, F>(
@@ -108,7 +65,7 @@ impl Mesh {
     where
         F: Future<Output = Result<A, NoAnswer>> + Send + 'static,
     {
-        self.shared.ask_each(nodes, ask)
+        ask_each(&self.shared, nodes, ask)
     }
 
     /// Asks [each](Self::ask_each) of these nodes the same question.
@@ -124,4 +81,29 @@ impl Mesh {
             async move { A::from_bytes(mesh.ask_in_time(route, &node, &question).await?).ok_or(NoAnswer::Lost) }
         })
     }
+}
+
+/// See [`Mesh::ask_each`].
+pub(crate) fn ask_each<A: Send + 'static, F>(
+    shared: &Arc<Shared>,
+    nodes: impl IntoIterator<Item = NodeId>,
+    mut ask: impl FnMut(NodeId) -> F,
+) -> Asked<A>
+where
+    F: Future<Output = Result<A, NoAnswer>> + Send + 'static,
+{
+    let mut asked = Asked::default();
+    for node in nodes {
+        if shared.members.is_away(&node) {
+            asked.missing.insert(node, NoAnswer::Away);
+            continue;
+        }
+        let shared = shared.clone();
+        let asking = Box::pin(ask(node.clone()));
+        asked.open.spawn(async move {
+            let answer = shared.members.unless_away(&node, asking).await;
+            (node, answer.unwrap_or(Err(NoAnswer::Lost)))
+        });
+    }
+    asked
 }

@@ -10,8 +10,9 @@ use futures_core::future::BoxFuture;
 use quinn::{RecvStream, SendStream};
 
 use crate::linking::dial::LinkError;
-use crate::mesh::Mesh;
 use crate::network::control_stream;
+use crate::shared::Mesh;
+use crate::zones::in_other_zone;
 
 /// The request that opens a work stream. Requests of replays begin with the number of an instance.
 pub(crate) const WORK_REQUEST: u8 = 20;
@@ -80,7 +81,7 @@ impl Mesh {
     /// down, or that lane cannot be opened.
     pub fn open_work_stream<'a>(&'a self, node: &'a NodeId, lane: Lane) -> BoxFuture<'a, Option<WorkStream>> {
         Box::pin(async move {
-            if let Some(other) = self.shared.in_other_zone(node) {
+            if let Some(other) = in_other_zone(&self.shared, node) {
                 let (_, mut send, recv) = other.open(&self.shared, node, lane).await?;
                 control_stream::write(&mut send, &WORK_REQUEST).await.ok()?;
                 let peer = Source {

@@ -4,15 +4,14 @@ mod hello;
 mod streams;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::Scope;
-use bellwether_message::{KeyId, Source, ZoneName};
+use bellwether_message::{KeyId, Source};
 use bellwether_protocol::acks::{AWAITED_FOR, Acks};
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::carrying::is_stand_in;
-use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
+use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME};
 use bellwether_protocol::copies::COPY_REQUEST;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::history::HISTORY_REQUEST;
@@ -28,19 +27,26 @@ use tokio_util::sync::CancellationToken;
 
 use self::hello::{ValidHello, read_hello};
 use self::streams::receive;
+use super::on_left;
 use crate::feeds::copies::{self, MAX_COPY_STREAMS};
-use crate::feeds::history;
-use crate::feeds::replay::{self, AnswerError, MAX_REPLAYS};
+use crate::feeds::{history, replay};
+use crate::linking::patience::patiently;
+use crate::linking::peer_zone::{other_zone_of, shares_zone};
 use crate::linking::reader::StreamError;
-use crate::linking::sources::Upstream;
+use crate::linking::requests::{AnswerError, Asker, MAX_QUESTIONS, MAX_REPLAYS, NOT_PASSED_ON};
+use crate::linking::set_back::on_closed;
+use crate::linking::sources::{Upstream, accept_lane};
+use crate::linking::update::update;
+use crate::linking::welcome::welcome;
 use crate::network::close::{Close, is_given_up};
 use crate::network::control_stream::{self, ControlError};
 use crate::network::identity::certified_features;
 use crate::network::pending::{PendingHellos, PendingPermit};
 use crate::questions::work_stream::{WORK_REQUEST, WorkStream};
-use crate::questions::{self, MAX_QUESTIONS, QUESTION};
+use crate::questions::{self, QUESTION};
+use crate::serving::admission::{admit, newest_epoch};
 use crate::shared::Shared;
-use crate::zones;
+use crate::zones::{self, in_other_zone};
 
 /// Time limit of a handshake: one round trip, and the work of a busy peer. A peer that exceeds it counts as
 /// unauthenticated.
@@ -98,7 +104,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
             .accept(incoming, shared.dial_limits.busy_round_trip())?
             .await
     };
-    let connection = match shared.patiently(HANDSHAKE_WITHIN, handshake).await {
+    let connection = match patiently(&shared, HANDSHAKE_WITHIN, handshake).await {
         Some(Ok(connection)) => connection,
         Some(Err(err)) => {
             tracing::debug!(%address, err = &err as &dyn std::error::Error, "handshake failed");
@@ -110,7 +116,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         None => return shared.unauthenticated.record(address, "handshake_timeout"),
     };
     let within = HELLO_WITHIN + connection.rtt();
-    let greeted = shared.patiently(within, read_hello(&shared, &connection)).await;
+    let greeted = patiently(&shared, within, read_hello(&shared, &connection)).await;
     let (hello, send, recv) = match greeted {
         Some(Ok(accepted)) => accepted,
         Some(Err(close)) => return close.close(&connection),
@@ -124,7 +130,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
     drop(permit);
     let asker = Asker {
         source: hello.source.clone(),
-        other_zone: shared.other_zone_of(&connection),
+        other_zone: other_zone_of(&shared, &connection),
         lane: hello.lane,
         connection: connection.clone(),
         allowed_streams: Arc::default(),
@@ -133,13 +139,13 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         let close = zones::serve_line((&shared, own), asker, (hello.advertise, hello.link), send).await;
         return close.close(&connection);
     }
-    let scope = match shared.shares_zone(&connection) {
+    let scope = match shares_zone(&shared, &connection) {
         true => Scope::Zone,
         false => Scope::Mesh,
     };
     let features = certified_features(&connection);
     let origin = shared.carrying.switch.origin_of(address).unwrap_or(hello.advertise);
-    if let Err(close) = shared.admit(&hello.source, origin, hello.joined, features).await {
+    if let Err(close) = admit(&shared, &hello.source, origin, hello.joined, features).await {
         match close {
             Close::OwnDial => shared.endpoints.on_own_arrival(&connection),
             _ => tracing::debug!(peer = %hello.source, %address, reason = close.name(), "refused a link"),
@@ -149,7 +155,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
             _ => close.close(&connection),
         };
     }
-    let (upstream, session) = match shared.accept_lane(&hello.source, hello.link, hello.lane, scope) {
+    let (upstream, session) = match accept_lane(&shared, &hello.source, hello.link, hello.lane, scope) {
         Ok(accepted) => accepted,
         Err(LinkRefused::Stale) => return refuse_epoch(&shared, &connection, &hello.source),
         Err(LinkRefused::Replaced) => return Close::Replaced.close(&connection),
@@ -164,14 +170,14 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
     };
     let close = inbound.run(send, recv).await;
     // First, because closing replaces the reason why the connection has ended.
-    shared.on_closed(&connection);
+    on_closed(&shared, &connection);
     close.close(&connection);
 }
 
 /// Refuses an epoch because a newer one is known. The reason names the newer epoch, so that the node can choose a
 /// higher epoch.
 fn refuse_epoch(shared: &Shared, connection: &Connection, source: &Source) {
-    let newest = shared.newest_epoch(&source.node).map(|newest| newest.to_string());
+    let newest = newest_epoch(shared, &source.node).map(|newest| newest.to_string());
     let reason = newest.as_deref().unwrap_or(Close::StaleEpoch.name());
     connection.close(Close::StaleEpoch.code(), reason.as_bytes());
 }
@@ -184,40 +190,6 @@ struct Inbound<'a> {
     hello: &'a ValidHello,
     session: &'a CancellationToken,
     asker: &'a Asker,
-}
-
-/// The node whose requests arrive on a connection.
-#[derive(Clone)]
-pub(crate) struct Asker {
-    pub(crate) source: Source,
-    /// The zone of the node that has dialed, if it is another one than this node's.
-    pub(crate) other_zone: Option<ZoneName>,
-    pub(crate) lane: Lane,
-    pub(crate) connection: Connection,
-    /// The highest number that was passed to [`allow_streams`](Self::allow_streams).
-    pub(crate) allowed_streams: Arc<AtomicU32>,
-}
-
-impl Asker {
-    /// Lets the node have at least this number of requests open at once.
-    pub(crate) fn allow_streams(&self, count: u32) {
-        if self.allowed_streams.fetch_max(count, Ordering::Relaxed) < count {
-            self.connection.set_max_concurrent_bi_streams(VarInt::from_u32(count));
-        }
-    }
-}
-
-/// Sends the welcome, with the next seq of each feed. Returns false if the connection is lost.
-pub(crate) async fn welcome(shared: &Shared, send: &mut SendStream, next: Vec<u64>) -> bool {
-    let welcome = FromAcceptor::Welcome(Welcome {
-        wire_version: WIRE_VERSION,
-        node: shared.own.node.to_string(),
-        epoch: shared.own.epoch.0,
-        program_version: shared.program_version.clone(),
-        joined: shared.members.is_established(),
-        next,
-    });
-    control_stream::write(send, &welcome).await.is_ok()
 }
 
 impl Inbound<'_> {
@@ -255,7 +227,9 @@ impl Inbound<'_> {
         shared.endpoints.on_peer_running(address);
         let now = shared.started.elapsed();
         shared.lives.on_linked(source, address, self.connection, now);
-        shared.update(|roster, now| roster.on_linked(Direction::In, source, address, &self.hello.program_version, now));
+        update(shared, |roster, now| {
+            roster.on_linked(Direction::In, source, address, &self.hello.program_version, now)
+        });
         shared
             .carrying
             .on_linked(Direction::In, source, address, self.connection);
@@ -269,7 +243,7 @@ impl Inbound<'_> {
         self.session.cancel();
         let reason = self.connection.close_reason();
         if reason.as_ref().and_then(Close::of) == Some(Close::Leaving) {
-            shared.on_left(source, reason.as_ref());
+            on_left(shared, source, reason.as_ref());
         }
         close
     }
@@ -361,10 +335,10 @@ impl Inbound<'_> {
                 Some(frame) = inbox.recv() => match frame {
                     FromDialer::Ping(nonce) => {
                         control_stream::write(&mut send, &FromAcceptor::Pong(nonce)).await?;
-                        self.shared.update(|roster, now| roster.on_pinged(&self.hello.source, now));
+                        update(self.shared, |roster, now| roster.on_pinged(&self.hello.source, now));
                     }
                     FromDialer::Leaving => {
-                        self.shared.update(|roster, _| roster.on_leaving(&self.hello.source));
+                        update(self.shared, |roster, _| roster.on_leaving(&self.hello.source));
                         if self.upstream.scope == Scope::Zone {
                             ack_at = self.on_awaited(&mut send, &mut acks, Duration::MAX).await?;
                         }
@@ -455,7 +429,9 @@ impl Drop for DownGuard<'_> {
         } = self.0;
         if upstream.is_current(hello.link) {
             *upstream.carrier.keys.lock() = None;
-            shared.update(|roster, now| roster.on_unlinked(Direction::In, &hello.source, now));
+            update(shared, |roster, now| {
+                roster.on_unlinked(Direction::In, &hello.source, now)
+            });
         }
     }
 }
@@ -487,15 +463,15 @@ async fn try_answer(
     let sender = zones::sender_if_addressed_here(shared, &request);
     let is_from_other_zone = sender.is_some();
     if let Some(sender) = sender {
-        if shared.in_other_zone(&sender.node).is_some_and(|other| other.is_too_old) {
-            let _ = send.reset(zones::NOT_PASSED_ON);
+        if in_other_zone(shared, &sender.node).is_some_and(|other| other.is_too_old) {
+            let _ = send.reset(NOT_PASSED_ON);
             return Ok(());
         }
         asker.source = sender;
         asker.allow_passing_on();
         let passed_on = read_request(&mut recv, PASSED_ON_WITHIN).await;
         // A stream that is only dropped would look like an empty answer.
-        request = passed_on.inspect_err(|_| drop(send.reset(zones::NOT_PASSED_ON)))?;
+        request = passed_on.inspect_err(|_| drop(send.reset(NOT_PASSED_ON)))?;
     }
     let peer = &asker.source;
     match request[..] {

@@ -12,12 +12,18 @@ use quinn::ConnectionError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::on_left;
 use crate::linking::dial::{LinkError, answers_directly, dial};
 use crate::linking::dial_limits::Dial;
+use crate::linking::duplicate::fail_as_duplicate;
 use crate::linking::links::{Command, Link};
+use crate::linking::peer_zone::other_zone_of;
 use crate::linking::session::{ControlLoop, Session};
+use crate::linking::set_back::{check_received, on_closed};
+use crate::linking::update::update;
 use crate::network::close::Close;
 use crate::network::identity::certified_features;
+use crate::serving::admission::admit;
 use crate::shared::Shared;
 use crate::zones;
 
@@ -53,8 +59,8 @@ pub(crate) async fn run(shared: Arc<Shared>, link: Arc<Link>, mut commands: mpsc
         }
         // A node without any other has to reach its seeds soon, which are busy while a large mesh starts all at once.
         // A seed that returns with an empty disk waits only some seconds to be found.
-        let is_urgent =
-            (shared.members.is_alone() || shared.members.has_seed_at(link.address)) && link.may_answer_soon();
+        let is_needed = shared.members.is_alone() || shared.members.has_seed_at(link.address);
+        let is_urgent = is_needed && link.may_answer_soon();
         let is_known = was_up || link.expected().is_some();
         let wait = backoff.next(is_known || is_urgent, rand::random());
         tokio::select! {
@@ -132,7 +138,7 @@ async fn serve(
         }
         return Ended::NotUp;
     };
-    if let Some(zone) = shared.other_zone_of(&dialed.connection) {
+    if let Some(zone) = other_zone_of(shared, &dialed.connection) {
         zones::on_dialed(shared, (&zone, &peer), link.address, &dialed.connection).await;
         return Ended::OtherZone;
     }
@@ -140,13 +146,13 @@ async fn serve(
     let origin = switch
         .origin_of(dialed.connection.remote_address())
         .unwrap_or(link.address);
-    if let Err(close) = shared.admit(&peer, origin, joined, features).await {
+    if let Err(close) = admit(shared, &peer, origin, joined, features).await {
         Close::Gone.close(&dialed.connection);
         tracing::debug!(%peer, address = %link.address, reason = close.name(), "dropped a link");
         return Ended::NotUp;
     }
     for (instance, next) in Instance::ALL.into_iter().zip(&dialed.welcome.next) {
-        shared.check_received(&peer.node, instance, next.saturating_sub(1));
+        check_received(shared, &peer.node, instance, next.saturating_sub(1));
     }
     if shared.broker.is_spoilt() {
         Close::Gone.close(&dialed.connection);
@@ -158,7 +164,7 @@ async fn serve(
     let now = shared.started.elapsed();
     shared.lives.on_linked(peer, link.address, &dialed.connection, now);
     shared.links.on_link_up(&session);
-    shared.update(|roster, now| {
+    update(shared, |roster, now| {
         roster.on_linked(Direction::Out, peer, link.address, &program_version, now);
         roster.on_round_trip(peer, session.round_trip());
     });
@@ -181,16 +187,16 @@ async fn serve(
     };
     let reason = dialed.connection.close_reason();
     if reason == Some(ConnectionError::Reset) {
-        shared.update(|roster, _| roster.on_reset(peer));
+        update(shared, |roster, _| roster.on_reset(peer));
     }
-    shared.on_closed(&dialed.connection);
+    on_closed(shared, &dialed.connection);
     drop(guard);
     if let Err(err) = &ended {
         tracing::debug!(%peer, err = err as &dyn std::error::Error, "outbound link is down");
     }
     match reason.as_ref().and_then(Close::of) {
         Some(Close::Leaving) => {
-            shared.on_left(peer, reason.as_ref());
+            on_left(shared, peer, reason.as_ref());
             Ended::Refused
         }
         Some(close @ (Close::DuplicateNodeId | Close::StaleEpoch)) => refused(shared, link, &LinkError::Closed(close)),
@@ -218,8 +224,7 @@ impl Drop for DownGuard<'_> {
         let other = self.shared.links.to_node(&peer.node);
         if other.is_none_or(|other| other.peer != *peer) {
             self.shared.links.keep_interest(self.session);
-            self.shared
-                .update(|roster, now| roster.on_unlinked(Direction::Out, peer, now));
+            update(self.shared, |roster, now| roster.on_unlinked(Direction::Out, peer, now));
         }
     }
 }
@@ -229,7 +234,7 @@ fn refused(shared: &Shared, link: &Link, err: &LinkError) -> Ended {
     match err.close() {
         Some(Close::OwnDial) => Ended::Own,
         Some(close @ (Close::DuplicateNodeId | Close::StaleEpoch)) => {
-            shared.fail_as_duplicate(close, link.address);
+            fail_as_duplicate(shared, close, link.address);
             Ended::Refused
         }
         Some(close) => {

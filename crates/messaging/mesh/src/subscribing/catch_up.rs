@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::feeds::replay::Replays;
 use crate::linking::reader::{MAX_HOLD, wait_for_capacity};
-use crate::mesh::Mesh;
 use crate::questions::{Missing, NoAnswer, Subject};
+use crate::shared::Mesh;
 
 /// The history of a node in an instance.
 const HISTORY: Subject<Question, History> = Subject::new("history", Lane::Urgent).within(Duration::from_secs(2));

@@ -7,20 +7,18 @@ use std::future::pending;
 use std::sync::Arc;
 
 use bellwether_broker::{Delivery, SubscribeError};
-use bellwether_message::{Envelope, Instance, NodeId, Pattern, ZoneName};
+use bellwether_message::{Envelope, NodeId, Pattern, ZoneName};
 use futures_core::future::BoxFuture;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use crate::members::Listed;
-use crate::mesh::Mesh;
-use crate::records::agreement::{Agreement, Differences, Part, Parts, SharedRecords, Statement, TICK, Taken, Transfer};
+use crate::own_records::INSTANCE;
+use crate::records::agreement::{Agreement, Differences, SharedRecords, Statement, TICK, Taken, Transfer};
 use crate::records::listing;
-use crate::records::register::Record;
+use crate::shared::Mesh;
 use crate::subscribing::subscription::{ReplayFrom, Subscription, subscribe};
-
-/// Every link has its lane: in an idle mesh, no other is opened.
-const INSTANCE: Instance = Instance::System;
+use crate::zones::in_other_zone;
 
 impl Mesh {
     /// Exchanges records with the other nodes. Never returns.
@@ -95,36 +93,6 @@ impl Mesh {
             }
         }
     }
-
-    /// For records that are to be published.
-    pub fn parts(&self) -> Parts {
-        Parts::new(self.shared.broker.max_payload_bytes(INSTANCE))
-    }
-
-    /// Publishes the changed records of a register, without waiting for a tick.
-    pub fn publish_changed<R: SharedRecords>(&self, records: &R, list: &str, changed: Vec<Record>) {
-        let mut parts = self.parts();
-        parts.add(list, changed);
-        self.publish_parts(records, &parts.finish());
-    }
-
-    /// Publishes all records, for nodes of 0.9.0.
-    pub fn publish_everything<R: SharedRecords>(&self, records: &R) {
-        let mut parts = self.parts();
-        listing::add_all(records, &mut parts);
-        self.publish_parts(records, &parts.finish_with(Statement::Everything, records.summary()));
-    }
-
-    /// Publishes records of this node, without waiting for a tick.
-    pub fn publish_parts<R: SharedRecords>(&self, records: &R, parts: &[Part]) {
-        let own = &self.shared.own.node;
-        let drafts = parts.iter().filter_map(|part| part.draft(R::TOPIC, R::EVENT, own));
-        for draft in drafts.filter_map(|draft| records.seal(draft)) {
-            if let Err(err) = self.shared.broker.publish_despite_disk(INSTANCE, &draft) {
-                tracing::debug!(%err, topic = R::TOPIC, "cannot share records with other nodes");
-            }
-        }
-    }
 }
 
 /// The state of the exchange of one kind of records.
@@ -170,7 +138,7 @@ impl<'a, R: SharedRecords> Exchange<'a, R> {
         let now = self.mesh.uptime();
         let shared = &self.mesh.shared;
         let is_alone_in_zone = shared.members.in_zone().len() <= 1;
-        let is_far = !is_alone_in_zone && shared.in_other_zone(&source.node).is_some();
+        let is_far = !is_alone_in_zone && in_other_zone(shared, &source.node).is_some();
         self.agreement.on_statement(&part, own, is_far, now);
         if let Some(theirs) = part.summary() {
             let is_behind_relay = is_far && self.relayed.is_empty();

@@ -33,7 +33,7 @@ use self::replay::{Handover, Item, Locator, Paused, Subscriber};
 pub use self::replay_from::{FeedPosition, ReplayFrom};
 pub use self::search::Search;
 use self::search::Wanted;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 use crate::supervisor::Supervisor;
 
 /// Longest wait of a new subscription for the known nodes to confirm it.

@@ -14,11 +14,12 @@ use tokio::time::timeout;
 
 use super::way::request_on;
 use super::{Zones, next_result};
-use crate::feeds::replay::{AnswerError, finish};
 use crate::gossip::Gossip;
+use crate::linking::addresses::{is_linked_to, is_own_address};
+use crate::linking::requests::{AnswerError, Asker, finish};
+use crate::linking::update::update;
 use crate::network::close::Close;
 use crate::network::control_stream;
-use crate::serving::inbound::Asker;
 use crate::shared::Shared;
 
 /// Interval at which nodes of this zone are looked for that only other zones know.
@@ -103,7 +104,7 @@ pub(crate) async fn on_dialed(
         }
         elsewhere.insert(address, (zone.clone(), shared.started.elapsed()));
     }
-    shared.update(|roster, _| roster.on_other_zone(peer));
+    update(shared, |roster, _| roster.on_other_zone(peer));
     zones.wake.notify_one();
 }
 
@@ -135,7 +136,8 @@ pub(super) async fn answer(
 
 /// Keeps the known zones the same on the members of this zone, and finds members whose seeds are all in other zones.
 pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>, gossip: Arc<Gossip>) {
-    let (mut ticks, mut members) = (shared.wakeups.interval(TICK), shared.members.watch_zone());
+    let mut ticks = shared.wakeups.interval(TICK);
+    let mut members = shared.members.watch_zone();
     let mut new_zones = zones.new_zones.subscribe();
     let (mut exchanges, mut tick) = (JoinSet::new(), 0);
     // The members with which the zones were exchanged since they were linked.
@@ -169,10 +171,8 @@ pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>, gossip: Arc<Goss
             exchanges.spawn(async move { exchange(&shared, &zones, &connection, false).await });
         }
         for address in zones.own_addresses(shared.started.elapsed()) {
-            if !shared.is_own_address(address)
-                && shared.members.node_at(address).is_none()
-                && !shared.is_linked_to(address)
-            {
+            let is_known = is_own_address(&shared, address) || shared.members.node_at(address).is_some();
+            if !is_known && !is_linked_to(&shared, address) {
                 gossip.gossip_with(address);
             }
         }

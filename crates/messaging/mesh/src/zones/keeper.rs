@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::line::{DIAL_WITHIN, ZoneLine};
 use super::relay::{ListedLine, RelayState};
 use super::way::{Pipe, Way};
-use super::{Zones, directory, next_result};
+use super::{Zones, choose_relays, directory, next_result};
 use crate::linking::dial::LinkError;
 use crate::shared::Shared;
 
@@ -82,7 +82,7 @@ impl LineKeeper<'_> {
     async fn run(&self) {
         let mut connected = self.connect(None).await;
         // The first address was that of any node. Lines to the nodes that rank first spread the load.
-        let first = self.shared.relays(&self.zones.own, connected.listing.living(), 1).pop();
+        let first = choose_relays(self.shared, &self.zones.own, connected.listing.living(), 1).pop();
         let first = first.filter(|first| *first != connected.line.peer.node && !connected.line.is_offered);
         if let Some(address) = first.and_then(|first| connected.listing.address(&first)) {
             let within = DIAL_EVERY.0 + connected.line.connection.rtt() * 5;
@@ -173,7 +173,7 @@ impl LineKeeper<'_> {
     /// The addresses of the zone: its last known members by their rank, and the addresses in the directory.
     fn addresses(&self) -> Vec<SocketAddr> {
         let listing = self.state.listing.borrow().clone();
-        let ranked = self.shared.relays(&self.zones.own, listing.living(), usize::MAX);
+        let ranked = choose_relays(self.shared, &self.zones.own, listing.living(), usize::MAX);
         let mut addresses: Vec<_> = ranked.iter().filter_map(|node| listing.address(node)).collect();
         let now = self.shared.started.elapsed();
         let mut known = self

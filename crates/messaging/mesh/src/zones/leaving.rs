@@ -13,8 +13,8 @@ use tokio::io::AsyncReadExt;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{Zones, next_result};
-use crate::feeds::replay::{AnswerError, finish};
+use super::{Zones, in_other_zone, next_result};
+use crate::linking::requests::{AnswerError, finish};
 use crate::linking::sources::Upstream;
 use crate::network::control_stream;
 use crate::shared::Shared;
@@ -47,7 +47,8 @@ pub(crate) async fn leave(shared: &Arc<Shared>) {
 
 async fn ask_until_drained(shared: Arc<Shared>, zones: Arc<Zones>, node: NodeId) {
     let ask = || async {
-        let (_, mut send, mut recv) = shared.in_other_zone(&node)?.open(&shared, &node, Lane::Urgent).await?;
+        let other = in_other_zone(&shared, &node)?;
+        let (_, mut send, mut recv) = other.open(&shared, &node, Lane::Urgent).await?;
         let request = (ZONE_REQUEST, ZoneRequest::Leaving);
         control_stream::write(&mut send, &request).await.ok()?;
         recv.read_u8().await.ok()
@@ -76,7 +77,7 @@ pub(super) async fn answer(shared: &Shared, leaving: &Source, mut send: SendStre
         return Ok(());
     }
     // Not earlier: from now on, a short loss of the line ends its epoch here.
-    if let Some(other) = shared.in_other_zone(&leaving.node) {
+    if let Some(other) = in_other_zone(shared, &leaving.node) {
         other.remote.members.lock().on_leaving(leaving);
     }
     send.write_all(&[1]).await?;

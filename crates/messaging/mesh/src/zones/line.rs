@@ -12,10 +12,13 @@ use tokio::time::timeout;
 
 use super::offers::FIRST_OFFER;
 use super::{Zones, next_result};
+use crate::hooks;
 use crate::linking::dial::{Dialed, LinkError, exchange_hello, refusal};
+use crate::linking::peer_zone::other_zone_of;
+use crate::linking::requests::Asker;
 use crate::linking::session::LaneConnection;
+use crate::linking::welcome::welcome;
 use crate::network::close::Close;
-use crate::serving::inbound::{self, Asker};
 use crate::shared::Shared;
 
 /// Time limit for the handshake and the welcome together.
@@ -143,7 +146,7 @@ pub(super) async fn dial(
     let dialing = async {
         let connection = shared.endpoints.connect_line(lane, address)?.finish().await?;
         // Before the hello, which a node of this zone would take for a link.
-        if shared.other_zone_of(&connection).as_ref() != Some(zone) {
+        if other_zone_of(shared, &connection).as_ref() != Some(zone) {
             Close::Gone.close(&connection);
             return Err(LinkError::OtherZone);
         }
@@ -184,7 +187,7 @@ pub(crate) async fn serve_line(
             None => return Close::Gone,
         }
     }
-    if !inbound::welcome(shared, &mut control, Vec::new()).await {
+    if !welcome(shared, &mut control, Vec::new()).await {
         return Close::Gone;
     }
     answer_requests(shared, asker).await
@@ -206,7 +209,7 @@ pub(super) async fn answer_requests(shared: &Arc<Shared>, asker: Asker) -> Close
             }
             opened = connection.accept_bi() => {
                 let Ok((send, recv)) = opened else { return Close::Gone };
-                answers.spawn(inbound::answer(shared.clone(), asker.clone(), send, recv));
+                answers.spawn(hooks::answer_request(shared.clone(), asker.clone(), send, recv));
             }
             () = next_result(&mut answers) => {}
         }

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Zones;
 use super::line::{ZoneLine, answer_requests, dial};
+use crate::linking::requests::Asker;
 use crate::network::close::Close;
-use crate::serving::inbound::Asker;
 use crate::shared::Shared;
 
 /// The hellos of an offer have a number from this one on. Lower numbers are those of links, whose dialer may not know

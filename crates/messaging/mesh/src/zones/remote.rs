@@ -20,7 +20,7 @@ use tokio_util::sync::DropGuard;
 use super::reading::{self, Inbox};
 use super::relay::Relay;
 use super::way::Way;
-use super::{Zones, spawn_while_held};
+use super::{Zones, choose_relays, spawn_while_held};
 use crate::shared::Shared;
 
 /// The second relay is used once its line has been up for this long while that of the first is not. After a cut, both
@@ -282,7 +282,7 @@ impl RelayChoice {
     pub(super) fn rank(&mut self, shared: &Arc<Shared>, zones: &Arc<Zones>, living: &[Source]) {
         let zone = &self.remote.zone;
         let mut before = std::mem::take(&mut self.candidates);
-        for node in shared.relays(zone, living.iter().map(|source| &source.node), RELAYS) {
+        for node in choose_relays(shared, zone, living.iter().map(|source| &source.node), RELAYS) {
             let Some(source) = living.iter().find(|source| source.node == node) else {
                 continue;
             };
@@ -324,7 +324,7 @@ impl RelayChoice {
         if chosen.is_up() && self.contact_at.is_none_or(|at| now.saturating_sub(at) >= CONTACT_EVERY) {
             self.contact_at = Some(now);
             let listing = chosen.listing.borrow().clone();
-            let first = shared.relays(&zones.own, listing.living(), CONTACTS);
+            let first = choose_relays(shared, &zones.own, listing.living(), CONTACTS);
             for address in first.iter().rev().filter_map(|node| listing.address(node)) {
                 zones.on_contact(&remote.zone, address, now);
             }

@@ -22,14 +22,12 @@ use tokio::time::{Instant, timeout};
 use super::relay::Relay;
 use super::way::{Pipe, Way, decode_request, pass_on};
 use super::{Zones, directory, leaving};
-use crate::feeds::replay::{AnswerError, refuse};
+use crate::linking::duplicate::fail_as_duplicate;
+use crate::linking::requests::{AnswerError, Asker, refuse};
 use crate::network::close::Close;
 use crate::network::host::any_port_for;
-use crate::serving::inbound::Asker;
 use crate::shared::Shared;
 
-/// Maximum number of streams on a connection on which requests are passed on. Further streams wait.
-const MAX_PASSED_ON: u32 = 8_192;
 /// Priority of listings, and of patterns and credit: as for gossip.
 pub(super) const CONTROL_PRIORITY: i32 = 100;
 /// Interval at which the keys of members are listed, and skipped messages reported if there are many.
@@ -76,7 +74,7 @@ pub(crate) async fn answer(
         ZoneRequest::NewerEpoch(newer) => {
             if *newer > shared.own.epoch.0 {
                 shared.newer_epoch.fetch_max(*newer, Ordering::AcqRel);
-                shared.fail_as_duplicate(Close::StaleEpoch, asker.connection.remote_address());
+                fail_as_duplicate(shared, Close::StaleEpoch, asker.connection.remote_address());
             }
             return Ok(());
         }
@@ -111,13 +109,6 @@ pub(crate) async fn answer(
         }
     }
     Ok(())
-}
-
-impl Asker {
-    /// Raises the number of streams of the connection. Most links never need that, and it takes memory.
-    pub(crate) fn allow_passing_on(&self) {
-        self.allow_streams(MAX_PASSED_ON);
-    }
 }
 
 /// The tap of a zone stream. When it is dropped, it finds out whether its reader was lost.
@@ -182,7 +173,8 @@ async fn serve_own(
     let sending = async {
         // Until then, members would be missing.
         zones.has_own_zone.subscribe().wait_for(|has| *has).await.ok()?;
-        let (mut members, mut ticks) = (shared.members.watch_zone(), shared.wakeups.interval(TICK));
+        let mut members = shared.members.watch_zone();
+        let mut ticks = shared.wakeups.interval(TICK);
         let (mut sent, calls_from) = (Listing::default(), Instant::now() + CALL_AFTER);
         loop {
             let mut listing = own_listing(shared, zones, reader);

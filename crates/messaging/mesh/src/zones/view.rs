@@ -17,7 +17,11 @@ use tokio::time::{sleep, timeout};
 
 use super::remote::{RelayChoice, Remote};
 use super::{RemoteNode, Zones, next_result};
-use crate::feeds::replay::finish;
+use crate::hooks;
+use crate::linking::addresses::is_own_address;
+use crate::linking::requests::finish;
+use crate::linking::too_old::on_too_old;
+use crate::linking::update::update;
 use crate::network::control_stream;
 use crate::shared::Shared;
 
@@ -51,7 +55,8 @@ pub(super) async fn run(shared: Arc<Shared>, zones: Arc<Zones>) {
         alone_since: None,
         own_zone_at: None,
     };
-    let (mut members, mut ticks) = (shared.members.watch_zone(), shared.wakeups.interval(TICK));
+    let mut members = shared.members.watch_zone();
+    let mut ticks = shared.wakeups.interval(TICK);
     let mut telling = JoinSet::new();
     let mut own_has_changed = true;
     loop {
@@ -128,7 +133,7 @@ impl View<'_> {
         let too_old = others.iter().filter(|(_, other)| other.is_too_old);
         let too_old = Vec::from_iter(too_old.map(|(node, _)| node.clone()));
         drop(others);
-        too_old.iter().for_each(|node| self.shared.on_too_old(node));
+        too_old.iter().for_each(|node| on_too_old(self.shared, node));
     }
 
     fn has_found_own_zone(&mut self, now: Duration) -> bool {
@@ -146,7 +151,7 @@ impl View<'_> {
         let in_zone = remembered.expected().filter(|member| member.zone.is_none());
         expected.extend(in_zone.map(|member| member.address));
         drop(remembered);
-        expected.retain(|address| !shared.is_own_address(*address) && !zones.is_elsewhere(*address, now));
+        expected.retain(|address| !is_own_address(shared, *address) && !zones.is_elsewhere(*address, now));
         expected.is_empty() || waited >= ALONE_AFTER
     }
 
@@ -171,7 +176,7 @@ impl View<'_> {
         known.extend(
             self.choices
                 .keys()
-                .filter(|zone| self.shared.expects_zone(zone))
+                .filter(|zone| hooks::expects_zone(self.shared, zone))
                 .cloned(),
         );
         if known.iter().eq(self.choices.keys()) {
@@ -279,7 +284,7 @@ impl View<'_> {
         match shared.sources.accept_relayed(&source, shared.members.has_joined()) {
             Ok(_) => {
                 if shared.members.roster().is_member(&source.node) {
-                    shared.update(|roster, _| roster.on_other_zone(&source));
+                    update(shared, |roster, _| roster.on_other_zone(&source));
                 }
                 true
             }

@@ -14,13 +14,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use super::line::ZoneLine;
 use super::relay::Relay;
 use super::serving;
+use crate::linking::requests::{LOST, NOT_PASSED_ON};
 use crate::network::control_stream;
 use crate::shared::Shared;
 
-/// Code with which a relay resets a stream whose request has not reached its node. Nodes refuse requests with 0.
-pub(crate) const NOT_PASSED_ON: VarInt = VarInt::from_u32(1);
-/// Code with which a relay resets a stream after it has lost the way to the node.
-pub(crate) const LOST: VarInt = VarInt::from_u32(2);
 /// Priority of streams that are passed on, below every feed on the lane.
 const PRIORITY: i32 = -3;
 /// Bytes in transit between this node's relay and the node itself. When full, the writer waits.

@@ -14,7 +14,8 @@ use super::Copies;
 use super::find::{down_members, find_here};
 use super::holders::Holder;
 use crate::blocking::blocking;
-use crate::feeds::replay::{AnswerError, answer_with, finish, refuse};
+use crate::feeds::replay::answer_with;
+use crate::linking::requests::{AnswerError, finish, refuse};
 use crate::network::control_stream::{self, ControlError};
 use crate::shared::Shared;
 

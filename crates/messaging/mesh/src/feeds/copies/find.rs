@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::blocking::blocking;
 use crate::linking::dial::LinkError;
 use crate::network::control_stream::{self, ControlError};
-use crate::questions::NoAnswer;
+use crate::questions::{NoAnswer, ask_each};
 use crate::shared::Shared;
 
 /// Time limit for a node to report its copies. Copies of a node that exceeds it are not read.
@@ -76,7 +76,7 @@ pub(super) async fn ask_all(shared: &Arc<Shared>, instance: Instance, writer: Op
     answers
         .answered
         .extend(unable.iter().map(|session| session.peer.node.clone()));
-    let asked = shared.ask_each(able.iter().map(|session| session.peer.node.clone()), |node| {
+    let asked = ask_each(shared, able.iter().map(|session| session.peer.node.clone()), |node| {
         let (shared, writer) = (shared.clone(), writer.cloned());
         async move {
             match timeout(ANSWER_WITHIN, ask(&shared, &node, instance, writer.as_ref())).await {

@@ -9,7 +9,7 @@ use bellwether_protocol::history::Route;
 use bellwether_protocol::replay::{Query, ReplayStart};
 
 use crate::feeds::replay::{Part, Replay, Replays};
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// A feed while it is read. If a holder fails, the other pieces are read; what none of them has is a gap, or an unknown end.
 pub(crate) struct PieceReader {

@@ -21,8 +21,8 @@ use tokio::time::{Instant, Interval, timeout};
 use super::NodeHistory;
 use super::serving::{LIMITS, additions, fillings};
 use super::trends::TRENDS;
-use crate::mesh::Mesh;
 use crate::questions::{NoAnswer, Raw};
+use crate::shared::Mesh;
 
 /// An addition ends once it has this many bytes.
 const ADDITION_BYTES: u64 = 256 * 1024;

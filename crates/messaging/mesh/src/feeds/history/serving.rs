@@ -16,10 +16,10 @@ use tokio::time::timeout;
 
 use super::trends::TRENDS;
 use super::{HANGS_AFTER, NodeHistory};
-use crate::feeds::replay::{AnswerError, answer_with, refuse};
-use crate::mesh::Mesh;
+use crate::feeds::replay::answer_with;
+use crate::linking::requests::{AnswerError, refuse};
 use crate::questions::{NoAnswer, Raw, Subject};
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 

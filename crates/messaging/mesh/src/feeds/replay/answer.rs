@@ -12,11 +12,12 @@ use bellwether_protocol::control;
 use bellwether_protocol::frame::put_preface;
 use bellwether_protocol::replay::{FillError, ReplayRequest, ReplayWriter, STILL_SEARCHING};
 use bytes::BytesMut;
-use quinn::{SendStream, VarInt};
+use quinn::SendStream;
 use tokio::time::sleep;
 
 use crate::blocking::{READ_AGAIN_AFTER, read_feed, search_feed};
-use crate::network::control_stream::ControlError;
+use crate::feeds::copies::lacks;
+use crate::linking::requests::{AnswerError, finish, refuse};
 use crate::shared::Shared;
 
 /// Priority of the answer's stream, below every feed on the lane: a replay must not delay live messages.
@@ -34,7 +35,7 @@ pub(crate) async fn answer(shared: &Shared, request: &[u8], send: SendStream) ->
     let lacks_any = match request.as_ref().zip(instance) {
         Some((request, instance)) => {
             let start = (Epoch(request.epoch), request.start);
-            shared.lacks(instance, start).await.is_some()
+            lacks(shared, instance, start).await.is_some()
         }
         None => false,
     };
@@ -98,17 +99,6 @@ impl Progress {
     }
 }
 
-pub(crate) fn refuse(send: &mut SendStream) -> Result<(), AnswerError> {
-    let _ = send.reset(VarInt::from_u32(0));
-    Ok(())
-}
-
-/// Ends an answer, and waits until the requester has received it or has gone.
-pub(crate) async fn finish(send: &mut SendStream) {
-    let _ = send.finish();
-    let _ = send.stopped().await;
-}
-
 async fn send_replay(
     broker: &Broker,
     instance: Option<Instance>,
@@ -142,23 +132,6 @@ async fn send_replay(
     }
     finish(&mut send).await;
     Ok(())
-}
-
-/// Why a request was not answered completely.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum AnswerError {
-    #[error("no request arrived")]
-    NoRequest,
-    #[error("the feed is not signed")]
-    Unsigned,
-    #[error(transparent)]
-    Request(#[from] ControlError),
-    #[error("the replay does not continue")]
-    Fill(#[from] FillError),
-    #[error("a feed cannot be read at present")]
-    Feed(#[from] io::Error),
-    #[error("the requester has gone")]
-    Write(#[from] quinn::WriteError),
 }
 
 #[cfg(test)]

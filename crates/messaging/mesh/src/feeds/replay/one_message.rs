@@ -4,9 +4,8 @@ use bellwether_broker::{Broker, Delivery};
 use bellwether_message::{Envelope, MessageId, Pattern};
 use bellwether_protocol::replay::{ReplayCursor, ReplayStart};
 
-use super::Replays;
-use super::{LocalFeed, Part};
-use crate::mesh::Mesh;
+use super::{LocalFeed, Part, Replays};
+use crate::shared::Mesh;
 
 /// The message with this id, if it matches the pattern, and its origin still retains it. Cancel safe.
 pub async fn find_message(broker: &Broker, mesh: Option<&Mesh>, id: &MessageId, pattern: Pattern) -> Option<Envelope> {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::ahead::{Ahead, MAX_PARTS, PATIENCE};
 use super::received::ReplayAnswer;
 use super::{Part, Position, ReplayError, Replays};
-use crate::feeds::copies::find_copies;
+use crate::feeds::copies::{find_copies, has_copies};
 use crate::network::endpoint::STREAM_WINDOW;
 
 /// Time after which a replay lets another one have its turn, if one waits. Not before its first message is complete, so
@@ -96,7 +96,7 @@ impl Reading {
         let Err(err) = read else {
             return Ok(());
         };
-        let copied = Instance::from_index(self.at.request.instance).filter(|of| self.at.shared.has_copies(*of));
+        let copied = Instance::from_index(self.at.request.instance).filter(|of| has_copies(&self.at.shared, *of));
         let copied = copied.filter(|_| !is_planted(Planted::CopiesNotRead));
         let found = match copied {
             Some(instance) => find_copies(&self.at.shared, instance, Some(&self.at.source.node)).await,
@@ -133,9 +133,8 @@ impl Reading {
 
     async fn read_from_holder(&mut self, holder: &NodeId) -> Result<bool, ReplayError> {
         let shared = self.at.shared.clone();
-        let read = shared
-            .members
-            .unless_away(holder, Box::pin(self.read_from(Some(holder))));
+        let reading = Box::pin(self.read_from(Some(holder)));
+        let read = shared.members.unless_away(holder, reading);
         read.await.unwrap_or(Err(ReplayError::NotLinked))
     }
 
@@ -149,7 +148,8 @@ impl Reading {
     }
 
     async fn read_from_source(&mut self) -> Result<(), ReplayError> {
-        let (source, mut members) = (self.at.source.clone(), self.at.shared.members.watch_all());
+        let source = self.at.source.clone();
+        let mut members = self.at.shared.members.watch_all();
         let gone = async {
             let is_up = |member: &Member| {
                 member.node == source.node && member.epoch == source.epoch && member.state != MemberState::Down

@@ -17,12 +17,14 @@ use quinn::{Connection, ReadError, ReadExactError, RecvStream, SendStream};
 use tokio::time::timeout;
 
 use super::{LocalFeed, Part, ReplayError, Replays};
+use crate::feeds::copies::lacks;
 use crate::linking::dial::LinkError;
 use crate::linking::reader::{StreamError, read_preface};
+use crate::linking::requests::{LOST, NOT_PASSED_ON};
 use crate::linking::turns::Turn;
 use crate::network::control_stream;
 use crate::shared::Shared;
-use crate::zones::{LOST, NOT_PASSED_ON};
+use crate::zones::{features_of, in_other_zone};
 
 /// Time limit for each part of an answer, and for each sign of a long search. A peer that exceeds it counts as not
 /// asked. While live messages use up the whole link, no replay advances.
@@ -157,7 +159,7 @@ async fn open(
     is_for_user: bool,
 ) -> Result<(Turn, (Connection, SendStream, RecvStream)), ReplayError> {
     let asked = holder.unwrap_or(&source.node);
-    let other = shared.in_other_zone(asked);
+    let other = in_other_zone(shared, asked);
     if let Some(other) = other.filter(|other| holder.is_some() || other.epoch == source.epoch) {
         let turn = other.replay_turns.take(is_for_user).await;
         let stream = other.open(shared, asked, lane).await;
@@ -196,10 +198,8 @@ impl PeerAnswer {
         let (turn, (connection, mut send, mut recv)) =
             open(shared, holder, source, Lane::of(instance), is_for_user).await?;
         // Not before the link is there, which tells the features.
-        let has_history = holder.is_none()
-            && shared
-                .features_of(&source.node)
-                .is_some_and(|of| of.has(Feature::History));
+        let has_history =
+            holder.is_none() && features_of(shared, &source.node).is_some_and(|of| of.has(Feature::History));
         let for_history = replays.for_history(source, request);
         let requesting = async {
             match for_history.filter(|_| has_history || *replays != Replays::WithHistory) {
@@ -212,7 +212,7 @@ impl PeerAnswer {
                         before: match source.node == shared.own.node {
                             true => {
                                 let start = (Epoch(request.epoch), request.start);
-                                shared.lacks(instance, start).await.unwrap_or_default().0
+                                lacks(shared, instance, start).await.unwrap_or_default().0
                             }
                             false => ALL_EPOCHS,
                         },

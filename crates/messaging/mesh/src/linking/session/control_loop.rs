@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use super::Session;
 use crate::linking::dial::LinkError;
 use crate::linking::links::Command;
+use crate::linking::set_back::check_received;
 use crate::linking::writer::FeedWriter;
 use crate::network::close::Close;
 use crate::network::control_stream;
@@ -126,7 +127,7 @@ impl<'a> ControlLoop<'a> {
                     // state of this link says nothing about it.
                     let may_have_end = self.shared.is_leaving.load(Ordering::Acquire);
                     let last = ack.seq.saturating_sub(may_have_end.into());
-                    self.shared.check_received(&self.session.peer.node, instance, last);
+                    check_received(self.shared, &self.session.peer.node, instance, last);
                     if let Some(feed) = self.session.feed(instance) {
                         feed.on_ack(&ack);
                     } else if let Some(early) = self.early_acks.get_mut(usize::from(ack.instance)) {

@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use crate::network::control_stream;
 use crate::network::endpoint::QuicEndpoints;
 use crate::network::host::UdpSockets;
 use crate::network::identity::{COMMON_NAME, Identity};
+use crate::shared::Mesh;
 use crate::supervisor::Supervisor;
 use crate::testing::{broker, source};
 use crate::wakeup_schedule::WakeupSchedule;

@@ -8,6 +8,7 @@ use bellwether_protocol::control::{Hello, MAX_HELLO, WIRE_VERSION};
 use bellwether_protocol::lane::Lane;
 use quinn::{Connection, RecvStream, SendStream};
 
+use crate::linking::too_old::refuses_release_of;
 use crate::network::close::{Close, is_given_up};
 use crate::network::control_stream;
 use crate::network::identity::certified_node;
@@ -44,7 +45,7 @@ pub(super) async fn read_hello(
         count_refused("bad_hello");
         Close::BadHello
     })?;
-    if hello.wire_version != WIRE_VERSION || shared.refuses_release_of(connection) {
+    if hello.wire_version != WIRE_VERSION || refuses_release_of(shared, connection) {
         return Err(Close::UnsupportedVersion);
     }
     if hello.cluster != shared.cluster {

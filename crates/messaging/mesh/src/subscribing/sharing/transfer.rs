@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::members::Listed;
-use crate::mesh::Mesh;
 use crate::questions::{NoAnswer, Subject};
 use crate::records::agreement::{Part, SharedRecords, Taken};
 use crate::records::comparison::{Comparison, Description, Fingerprints, Span};
 use crate::records::listing::{self, Page};
+use crate::shared::Mesh;
 
 /// Questions about one kind of records that wait for their answers. When full, further questions wait in their streams.
 const QUESTION_QUEUE: usize = 8;

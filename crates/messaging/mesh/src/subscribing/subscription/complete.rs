@@ -20,7 +20,7 @@ use self::missed::{Missed, Unanswered};
 use self::places::{Places, Verdict};
 use super::delivered::last_of;
 use super::{FeedPosition, ReplayFrom, State, Subscription};
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// Deliveries that are returned together, at most: their number and the bytes of their payloads.
 const TOGETHER: (usize, usize) = (1_000, 4 * 1024 * 1024);

@@ -10,7 +10,7 @@ use bellwether_message::{Epoch, Instance, Source};
 
 use self::following::Following;
 use super::{FeedPosition, ReplayFrom, Subscription};
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 use crate::subscribing::resume_token::ResumeToken;
 
 /// Maximum number of nodes that a token names in an instance after their end was reported: nodes that have stopped cleanly,

@@ -10,7 +10,7 @@ use bellwether_protocol::replay::plan::Availability;
 use tokio::time::{Instant, sleep};
 
 use crate::feeds::replay::{Replay, ReplayError, Replays};
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 use crate::subscribing::subscription::delivered::last_of;
 
 /// Longest wait for the link to a node whose messages arrive already. The deliveries of all nodes wait meanwhile.

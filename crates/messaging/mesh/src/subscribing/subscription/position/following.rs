@@ -15,7 +15,7 @@ use bellwether_protocol::replay::plan::Fate;
 
 use super::{InstanceState, MAX_GONE, StreamPosition};
 use crate::lives::Absentee;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 use crate::subscribing::resume_token::next_epoch;
 use crate::subscribing::subscription::{FeedPosition, Subscription};
 

@@ -9,9 +9,9 @@ use bellwether_protocol::history::Survey;
 use bellwether_protocol::life::EndedEpochs;
 use bellwether_protocol::replay::plan::{Absence, Availability, Coverage, Fate, Plan, Sighting, Standing, Told};
 
-use crate::feeds::copies::find_copies;
+use crate::feeds::copies::{find_copies, has_copies};
 use crate::lives::Absentee;
-use crate::mesh::Mesh;
+use crate::shared::Mesh;
 
 /// The node that reads an instance, and the questions that it has asked.
 #[derive(Debug, Clone)]
@@ -119,7 +119,7 @@ impl Locator {
     /// Asks once for the configured copies of writers that cannot be asked themselves.
     pub(in crate::subscribing::subscription) async fn find_copies(&mut self, coverage: &mut Coverage) {
         let Some(mesh) = &self.mesh else { return };
-        if std::mem::replace(&mut self.has_copies, true) || !mesh.shared.has_copies(self.instance) {
+        if std::mem::replace(&mut self.has_copies, true) || !has_copies(&mesh.shared, self.instance) {
             return;
         }
         for found in find_copies(&mesh.shared, self.instance, None).await {
