@@ -111,6 +111,8 @@ pub use bellwether_broker::{
 #[doc(hidden)]
 pub use bellwether_reporting::audit;
 #[doc(hidden)]
+pub use bellwether_reporting::register::team;
+#[doc(hidden)]
 pub use bellwether_reporting::rules::look_alikes::look_alike_warning;
 #[doc(hidden)]
 pub use bellwether_reporting::trends;

@@ -1,6 +1,5 @@
 //! The reason and the message for each error of the node and of access control.
 
-use bellwether::alerts::team::BlockError;
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
 use bellwether::event_types::{CheckError, TypeError};
 use bellwether::later::{CancelError, LaterError};
@@ -11,6 +10,7 @@ use bellwether::status::{NotStored, StorageProblem};
 use bellwether::streams::{
     AdoptError, AppendError, DefinitionError, MoveError, PurgeError, SetStreamError, StreamError,
 };
+use bellwether::team::BlockError;
 use bellwether::work::{AnswerError, GroupError, OutcomeError, SendAgainError};
 use bellwether::{PublishError, PublishTypedError, SubscribeError};
 use bellwether_access::{AuthenticateError, Denied, LimitExceeded};

@@ -4,8 +4,6 @@ mod collection;
 mod file;
 mod keeper;
 pub(crate) mod silences;
-#[doc(hidden)]
-pub mod team;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,9 +31,11 @@ use self::keeper::Kept;
 pub(crate) use self::keeper::{Audience, NODE_RECOVERED};
 #[doc(hidden)]
 pub use self::keeper::{Keeper, OpenAlert};
+use self::silences::MergedHosts;
 pub use self::silences::Silences;
-use self::silences::{MergedHosts, Records};
 use crate::integration::PublishTypedError;
+use crate::register::Records;
+use crate::register::team::Team;
 #[doc(hidden)]
 pub use crate::rules::alert_book::named;
 use crate::rules::common_cause::mark_followers;
@@ -304,8 +304,8 @@ impl Alerts {
 
     /// The blocked names and the team listeners of the mesh.
     #[doc(hidden)]
-    pub fn team(&self) -> team::Team {
-        team::Team {
+    pub fn team(&self) -> Team {
+        Team {
             node: self.node.clone(),
         }
     }

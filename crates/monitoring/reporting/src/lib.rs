@@ -14,6 +14,8 @@ pub mod integration;
 pub mod log_bridge;
 pub mod metrics;
 mod node;
+#[doc(hidden)]
+pub mod register;
 mod reporters;
 pub mod rules;
 pub mod services;

@@ -20,12 +20,12 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::alerts::silences::{self, Records};
-use crate::alerts::{self, AlertsPart, AlertsState};
+use crate::alerts::{self, AlertsPart, AlertsState, silences};
 use crate::context::{AllParts, Context, FileWork, IntegrationState, Part, Standing};
 use crate::emitters::{EmitterPools, EmittersPart};
 use crate::log_bridge::{self, LogsPart, LogsState};
 use crate::metrics::{self, Metrics, MetricsPart};
+use crate::register::Records;
 use crate::reporters::{self, Findings, ReportersPart, system};
 use crate::rules::series::OwnSeries;
 use crate::services::{self, ServicesPart, ServicesState};

@@ -1,7 +1,6 @@
 //! Makes, lists and ends the silences of the mesh.
 
 mod profiles;
-mod records;
 mod verdicts;
 
 use std::time::Duration;
@@ -12,13 +11,13 @@ use serde_json::{Value, json};
 
 use self::profiles::Departures;
 pub(crate) use self::profiles::OwnProfile;
-pub(crate) use self::records::Records;
 pub(crate) use self::verdicts::lost_with_zone;
 pub(super) use self::verdicts::{Escalations, MergedHosts};
 use crate::alerts::AlertsPart;
-use crate::alerts::team::{remove_expired_ends, remove_former_urls};
 use crate::audit::Change;
 use crate::context::LivingMembers;
+use crate::register::send_to_all;
+use crate::register::team::{remove_expired_ends, remove_former_urls};
 use crate::rules::silences::{SilenceError, admit, outdated};
 
 /// Type of the resource on `audit`.
@@ -90,7 +89,7 @@ impl Silences {
     /// Asks which running nodes are of a release without silences and routes.
     #[doc(hidden)]
     pub async fn earlier_nodes(&self) -> Vec<NodeId> {
-        records::send_to_all(&self.node, Vec::new()).await.earlier_nodes
+        send_to_all(&self.node, Vec::new()).await.earlier_nodes
     }
 
     /// A warning about names that may be mistyped. They are not refused: programs and Prometheus use names of their own.

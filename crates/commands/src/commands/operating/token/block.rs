@@ -1,6 +1,6 @@
 //! `bellwether token block`, `unblock` and `blocked`: the names that no node serves.
 
-use bellwether::alerts::team::BlockChange;
+use bellwether::team::BlockChange;
 use bellwether_access::{ClaimsError, Principal};
 use bellwether_client::Path;
 use clap::Args;

@@ -9,9 +9,9 @@ use bellwether_mesh::records::register::Record;
 use bellwether_message::token_bucket::TokenBucket;
 use bellwether_message::views::{Service, SilenceState};
 
-use super::records::send_to_all;
 use crate::alerts::AlertsPart;
 use crate::context::Context;
+use crate::register::send_to_all;
 use crate::rules::backends::{BackendFacts, Offers, with_removals};
 use crate::rules::paging::Profile;
 

@@ -31,7 +31,7 @@ const PRINCIPAL: &str = "principal";
 /// The blocked names and the team listeners of the mesh. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Team {
-    pub(super) node: AlertsPart,
+    pub(crate) node: AlertsPart,
 }
 
 /// A name whose clients no node serves.
@@ -227,7 +227,7 @@ fn ends_needed_since(node: &AlertsPart) -> Timestamp {
 }
 
 /// Removes ends whose tokens have expired, no more at once than nodes remember as removed. Returns the changed records.
-pub(super) fn remove_expired_ends(node: &AlertsPart) -> Vec<Record> {
+pub(crate) fn remove_expired_ends(node: &AlertsPart) -> Vec<Record> {
     let since = ends_needed_since(node);
     node.uses.change(|known| {
         let expired = known.register().records().filter(|it| is_end(it) && it.at < since);
@@ -242,7 +242,7 @@ fn is_on_loopback(url: &str) -> bool {
 }
 
 /// Removes the URLs of the hosts that are no members any more. Returns the changed records.
-pub(super) fn remove_former_urls(node: &AlertsPart) -> Vec<Record> {
+pub(crate) fn remove_former_urls(node: &AlertsPart) -> Vec<Record> {
     let mut hosts = node.uses.read().register().all::<Value>(URLS);
     for member in node
         .mesh()

@@ -2,6 +2,8 @@
 //!
 //! Other rules for the whole mesh, such as blocked names, are in the same register under keys of their own.
 
+pub mod team;
+
 use std::collections::BTreeMap;
 use std::convert::identity;
 use std::path::Path;
@@ -20,8 +22,8 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use self::team::BlockChange;
 use crate::alerts::named;
-use crate::alerts::team::BlockChange;
 use crate::context::Context;
 use crate::rules::paging::Profile;
 
@@ -91,7 +93,7 @@ impl Records {
     }
 
     /// Answers other nodes from now on. The future shares and stores the records, and never ends.
-    pub(super) fn serve(&self, node: &Context) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn serve(&self, node: &Context) -> impl Future<Output = ()> + use<> {
         let (this, mesh) = (self.clone(), node.mesh().cloned());
         if let Some(mesh) = &mesh {
             for subject in [&KEEP, &ENFORCE] {
@@ -175,7 +177,7 @@ impl Records {
     }
 
     /// Has all nodes store the change of a silence, so that it holds for an alert that is raised right after the answer.
-    pub(super) async fn confirm(&self, silence: Silence, changed: Vec<Record>, node: &Context) -> SilenceChange {
+    pub(crate) async fn confirm(&self, silence: Silence, changed: Vec<Record>, node: &Context) -> SilenceChange {
         let (is_stored, unconfirmed) = tokio::join!(self.store(), send_to_all(node, changed));
         let mut change = SilenceChange::from(silence);
         change.missing = unconfirmed.missing;
@@ -216,7 +218,7 @@ impl Records {
     }
 }
 
-pub(super) async fn send_to_all(node: &Context, records: Vec<Record>) -> BlockChange {
+pub(crate) async fn send_to_all(node: &Context, records: Vec<Record>) -> BlockChange {
     ask_all(node, &KEEP, records, identity).await
 }
 
@@ -242,17 +244,17 @@ async fn ask_all<A: Wire + Send + 'static>(
 }
 
 impl Known {
-    pub(super) fn set_silence(&mut self, silence: &Silence, node: &Context) -> Option<Record> {
+    pub(crate) fn set_silence(&mut self, silence: &Silence, node: &Context) -> Option<Record> {
         self.set(&format!("{SILENCES}{}", silence.id), Some(json!(silence)), node)
     }
 
-    pub(super) fn remove_silences(&mut self, ids: &[String], node: &Context) -> Vec<Record> {
+    pub(crate) fn remove_silences(&mut self, ids: &[String], node: &Context) -> Vec<Record> {
         ids.iter()
             .filter_map(|id| self.set(&format!("{SILENCES}{id}"), None, node))
             .collect()
     }
 
-    pub(super) fn set_profile(&mut self, host: &str, profile: Option<&Profile>, node: &Context) -> Option<Record> {
+    pub(crate) fn set_profile(&mut self, host: &str, profile: Option<&Profile>, node: &Context) -> Option<Record> {
         self.set(
             &format!("{PROFILES}{host}"),
             profile.map(|profile| json!(profile)),
