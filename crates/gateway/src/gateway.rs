@@ -218,8 +218,8 @@ impl Gateway {
             let listeners = listeners.map_err(ServeError)?;
             let team_host = self.team.as_ref().map(|team| team.host.clone());
             let team = self.team.map(TeamListener::listen).transpose().map_err(ServeError)?;
-            access.block_where(node.alerts().team().block_check());
-            access.end_tokens_where(node.alerts().team().end_check());
+            access.block_where(node.internals().team().block_check());
+            access.end_tokens_where(node.internals().team().end_check());
             let api = Arc::new(GatewayState {
                 node: node.clone(),
                 access: access.clone(),

@@ -160,7 +160,7 @@ impl OnCall {
             for_client(Request::of(
                 &sending.endpoint,
                 sending.node.cluster(),
-                &notice::with_stories(&quoting, &sending.node.alerts().team().urls()),
+                &notice::with_stories(&quoting, &sending.node.internals().team().urls()),
                 id,
                 sent_at,
             ))

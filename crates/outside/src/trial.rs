@@ -86,7 +86,10 @@ fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec
             raised_at: now,
             acknowledged_by: None,
         };
-        let mut notices = notice::with_stories(&[Notice::new(Event::Trigger, incident)], &node.alerts().team().urls());
+        let mut notices = notice::with_stories(
+            &[Notice::new(Event::Trigger, incident)],
+            &node.internals().team().urls(),
+        );
         let requests = [Event::Trigger, Event::Resolve].into_iter().map(|event| {
             let id = rand::random();
             notices[0].event = event;

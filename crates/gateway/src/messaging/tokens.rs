@@ -74,7 +74,7 @@ fn maker_of(Call { api, client, .. }: &Call, arrival: &Arrival, headers: &Header
 async fn end(call: Call, arrival: Arrival, headers: HeaderMap, path: InPath) -> Result<Response, Refusal> {
     let (maker, name) = (maker_of(&call, &arrival, &headers)?, path_parameter(path)?);
     let user = name_to_block(format!("user:{}", name.strip_prefix("user:").unwrap_or(&name)))?;
-    let team = call.api.node.alerts().team();
+    let team = call.api.node.internals().team();
     Ok(json(&team.end_tokens(maker.name(), &user).await?))
 }
 

@@ -53,7 +53,7 @@ async fn me(Call { api, client, query }: Call<MeQuery>) -> Result<Response, Refu
         .into_iter()
         .filter_map(|instance| client.exclusion_from(instance));
     let closed = closed.map(|denied| json!({"instance": denied.instance, "reason": denied.to_string()}));
-    let team_urls = client.has_look_permission().then(|| api.node.alerts().team().urls());
+    let team_urls = client.has_look_permission().then(|| api.node.internals().team().urls());
     Ok(json(&json!({
         "name": client.token_name(),
         "expires_at": client.expires_in(now).map(|left| now.after(left)),
@@ -69,17 +69,17 @@ async fn me(Call { api, client, query }: Call<MeQuery>) -> Result<Response, Refu
 
 async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_look()?;
-    Ok(json(&api.node.alerts().team().blocked()))
+    Ok(json(&api.node.internals().team().blocked()))
 }
 
 async fn block(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = name_to_block(path_parameter(path)?)?;
-    Ok(json(&api.node.alerts().team().block(&name, client.name()).await?))
+    Ok(json(&api.node.internals().team().block(&name, client.name()).await?))
 }
 
 async fn unblock(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = name_to_block(path_parameter(path)?)?;
-    Ok(json(&api.node.alerts().team().unblock(&name, client.name()).await?))
+    Ok(json(&api.node.internals().team().unblock(&name, client.name()).await?))
 }

@@ -157,9 +157,9 @@ async fn each_role_may_do_its_work_and_no_more() {
 #[tokio::test]
 async fn only_a_client_that_may_look_learns_where_the_team_signs_in() {
     let (server, _) = team_server(Policy::open()).await;
-    let (team, url) = (server.node.alerts().team(), "https://a.example:7443");
+    let (team, url) = (server.node.internals().team(), "https://a.example:7443");
     let announcing = tokio::spawn(async move { team.announce(url.to_owned()).await });
-    until("the URL is known", || !server.node.alerts().team().urls().is_empty()).await;
+    until("the URL is known", || !server.node.internals().team().urls().is_empty()).await;
     for (grant, urls) in [(Role::Viewer.grant(), json!([url])), (Grant::default(), json!([]))] {
         let me = server.client_with(&grant).await.get("/v1/me").await.json();
         assert_eq!(me["team_urls"], urls);

@@ -190,7 +190,7 @@ async fn node_with_clock(lab: &Lab, name: &str, seed: Option<&Node>) -> (Node, A
         builder.start().await.unwrap(),
         Access::new(Policy::open(), Some(keys())),
     );
-    access.end_tokens_where(node.alerts().team().end_check());
+    access.end_tokens_where(node.internals().team().end_check());
     (node, access)
 }
 
@@ -215,7 +215,7 @@ async fn of_the_tokens_of_one_second_only_the_earlier_end_whichever_clock_is_ahe
                 maker.make_user_token(request, id, now).unwrap().0
             })
         };
-        let (before, team, user) = (make(), ending.alerts().team(), format!("user:{name}"));
+        let (before, team, user) = (make(), ending.internals().team(), format!("user:{name}"));
         patiently("both nodes", async || {
             team.end_tokens("anonymous", &user).await.unwrap().missing.is_empty()
         })
@@ -242,7 +242,7 @@ async fn the_end_of_tokens_is_kept_until_they_have_expired() {
         .start()
         .await
         .unwrap();
-    let team = node.alerts().team();
+    let team = node.internals().team();
     for (user, hours) in [("user:ann", 1), ("user:bob", 25)] {
         team.end_tokens("web", user).await.unwrap();
         HOURS.store(hours, Ordering::Relaxed);

@@ -35,7 +35,6 @@ use self::silences::MergedHosts;
 pub use self::silences::Silences;
 use crate::integration::PublishTypedError;
 use crate::register::Records;
-use crate::register::team::Team;
 #[doc(hidden)]
 pub use crate::rules::alert_book::named;
 use crate::rules::common_cause::mark_followers;
@@ -298,14 +297,6 @@ impl Alerts {
     /// The silences of the mesh.
     pub fn silences(&self) -> Silences {
         Silences {
-            node: self.node.clone(),
-        }
-    }
-
-    /// The blocked names and the team listeners of the mesh.
-    #[doc(hidden)]
-    pub fn team(&self) -> Team {
-        Team {
             node: self.node.clone(),
         }
     }

@@ -49,6 +49,7 @@ pub struct ReportingNode {
 #[derive(Debug)]
 struct State {
     context: Arc<Context>,
+    records: Records,
     alerts: AlertsPart,
     reporters: ReportersPart,
     metrics: MetricsPart,
@@ -92,9 +93,9 @@ impl ReportingNode {
                 spans,
                 parts: parts.clone(),
             };
-            let silences = Records::open(disk.clone(), data_dir, is_writable);
+            let records = Records::open(disk.clone(), data_dir, is_writable);
             let thresholds = metrics::StoredThresholds::open(disk, data_dir, is_writable);
-            State::new(Arc::new(context), settings, silences, thresholds)
+            State::new(Arc::new(context), settings, records, thresholds)
         });
         let supervisor = &state.context.supervisor;
         if settings.alerting.enabled {
@@ -169,7 +170,7 @@ impl ReportingNode {
     pub async fn close(node: &Self) {
         services::write_last(&node.state.services).await;
         node.state.metrics.state.close().await;
-        node.state.alerts.uses.close().await;
+        node.state.records.close().await;
     }
 
     /// Counts a message if it is a log entry, and checks whether the published filters admit it. They apply while the
@@ -201,10 +202,10 @@ impl State {
     fn new(
         context: Arc<Context>,
         settings: &IntegrationSettings,
-        silences: Records,
+        records: Records,
         thresholds: metrics::StoredThresholds,
     ) -> Self {
-        let alerts = Part::new(&context, AlertsState::new(&settings.alerting), silences);
+        let alerts = Part::new(&context, AlertsState::new(&settings.alerting), records.clone());
         let health =
             SubscriptionHealthState::new(settings.health_monitoring.rules(), settings.store_monitoring.clone());
         let health = Part::new(&context, health, alerts.clone());
@@ -220,6 +221,7 @@ impl State {
             emitters: Part::new(&context, EmitterPools::default(), health.clone()),
             health,
             alerts,
+            records,
             context,
             has_heard_0_9: AtomicBool::new(false),
         }

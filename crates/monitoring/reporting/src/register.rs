@@ -1,6 +1,7 @@
-//! Keeps the silences, and the profiles of the hosts that they select, on disk and the same on all nodes.
+//! The register that all nodes share and keep on disk: silences, the profiles of hosts, thresholds, blocked names, ended
+//! tokens and the URLs of team listeners. Each kind has keys of its own.
 //!
-//! Other rules for the whole mesh, such as blocked names, are in the same register under keys of their own.
+//! Its topic and its folder are named `silences`. Released nodes know them by that name, and expect one digest for all kinds.
 
 pub mod team;
 
@@ -15,7 +16,7 @@ use bellwether_mesh::records::listing::Listing;
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{Lane, NoAnswer, RegisterState, StoredRegister, Subject, Wire};
 use bellwether_message::Timestamp;
-use bellwether_message::views::{Silence, SilenceChange};
+use bellwether_message::views::Silence;
 use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
@@ -23,7 +24,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use self::team::BlockChange;
-use crate::alerts::named;
 use crate::context::Context;
 use crate::rules::paging::Profile;
 
@@ -176,27 +176,8 @@ impl Records {
         }
     }
 
-    /// Has all nodes store the change of a silence, so that it holds for an alert that is raised right after the answer.
-    pub(crate) async fn confirm(&self, silence: Silence, changed: Vec<Record>, node: &Context) -> SilenceChange {
-        let (is_stored, unconfirmed) = tokio::join!(self.store(), send_to_all(node, changed));
-        let mut change = SilenceChange::from(silence);
-        change.missing = unconfirmed.missing;
-        if !change.missing.is_empty() {
-            let missing = named(&change.missing);
-            change.warnings.push(format!(
-                "not confirmed by {missing}: a node that is away learns of the change when it is back"
-            ));
-        }
-        if !is_stored {
-            change
-                .warnings
-                .push(format!("the change is in force, but not on the disk of {}", node.id()));
-        }
-        change
-    }
-
     /// Returns whether all changes are on disk.
-    async fn store(&self) -> bool {
+    pub(crate) async fn store(&self) -> bool {
         matches!(timeout(STORED_WITHIN, self.register.store()).await, Ok(Ok(())))
     }
 

@@ -23,7 +23,7 @@ const STREAMS: [&str; 13] = [
     "rules",
 ];
 /// The folders of `reporting/src`, from the top.
-const REPORTING: [&str; 15] = [
+const REPORTING: [&str; 16] = [
     "node",
     "emitters",
     "log_bridge",
@@ -34,6 +34,7 @@ const REPORTING: [&str; 15] = [
     "metrics",
     "reporters",
     "alerts",
+    "register",
     "audit",
     "integration",
     "context",

@@ -18,7 +18,7 @@ const OTHER_BYTES: u64 = 700_000;
 
 impl Fleet {
     async fn log_out(&self, host: usize, users: Range<u64>) {
-        let team = self.node(host).alerts().team();
+        let team = self.node(host).internals().team();
         for user in users {
             team.end_tokens("shop", &user.to_string()).await.unwrap();
         }
@@ -26,7 +26,7 @@ impl Fleet {
 
     /// The number of these users whose tokens a node knows as ended.
     fn logged_out(&self, host: usize, users: Range<u64>) -> u64 {
-        let ended_at = self.node(host).alerts().team().end_check();
+        let ended_at = self.node(host).internals().team().end_check();
         users.filter_map(|user| ended_at("shop", &user.to_string())).count() as u64
     }
 

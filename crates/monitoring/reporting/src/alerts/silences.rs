@@ -5,6 +5,7 @@ mod verdicts;
 
 use std::time::Duration;
 
+use bellwether_mesh::records::register::Record;
 use bellwether_message::NodeId;
 use bellwether_message::views::{NewSilence, Selector, Silence, SilenceChange, SilenceState};
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use self::profiles::Departures;
 pub(crate) use self::profiles::OwnProfile;
 pub(crate) use self::verdicts::lost_with_zone;
 pub(super) use self::verdicts::{Escalations, MergedHosts};
-use crate::alerts::AlertsPart;
+use crate::alerts::{AlertsPart, named};
 use crate::audit::Change;
 use crate::context::LivingMembers;
 use crate::register::send_to_all;
@@ -56,7 +57,7 @@ impl Silences {
             Ok::<_, SilenceError>(changed)
         })?;
         node.audit(by, Change::between(SILENCE, &silence.id, &Value::Null, &json!(silence)));
-        let mut change = node.uses.confirm(silence, changed, node).await;
+        let mut change = confirm(node, silence, changed).await;
         change.warnings.extend(self.unknown_names(&new.select));
         Ok(change)
     }
@@ -83,7 +84,7 @@ impl Silences {
             by,
             Change::new(SILENCE, id, "end").values(&json!(before), &json!(ended)),
         );
-        Ok(node.uses.confirm(ended, changed, node).await)
+        Ok(confirm(node, ended, changed).await)
     }
 
     /// Asks which running nodes are of a release without silences and routes.
@@ -119,6 +120,25 @@ impl Silences {
     }
 }
 
+/// Has all nodes store the change of a silence, so that it holds for an alert that is raised right after the answer.
+async fn confirm(node: &AlertsPart, silence: Silence, changed: Vec<Record>) -> SilenceChange {
+    let (is_stored, unconfirmed) = tokio::join!(node.uses.store(), send_to_all(node, changed));
+    let mut change = SilenceChange::from(silence);
+    change.missing = unconfirmed.missing;
+    if !change.missing.is_empty() {
+        let missing = named(&change.missing);
+        change.warnings.push(format!(
+            "not confirmed by {missing}: a node that is away learns of the change when it is back"
+        ));
+    }
+    if !is_stored {
+        change
+            .warnings
+            .push(format!("the change is in force, but not on the disk of {}", node.id()));
+    }
+    change
+}
+
 /// Shares and stores the records, and removes those that are no longer needed.
 pub(crate) fn spawn(node: &AlertsPart) {
     let (serving, pruning) = (node.uses.serve(node), prune(node.clone()));
@@ -147,8 +167,8 @@ async fn prune(node: AlertsPart) {
                 changed
             });
             node.uses.publish(changed, &node);
-            node.uses.publish(remove_former_urls(&node), &node);
-            node.uses.publish(remove_expired_ends(&node), &node);
+            node.uses.publish(remove_former_urls(&node.uses, &node), &node);
+            node.uses.publish(remove_expired_ends(&node.uses, &node), &node);
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::emitters::{EmitterPool, EmitterSettings, PoolInfo, StartPoolError};
 use crate::integration::{Details, Integration, PublishTypedError};
 use crate::log_bridge::{AttachError, LogBridge};
 use crate::metrics::{AddRuleError, Gauge, MetricTable, ThresholdRule};
+use crate::register::team::Team;
 use crate::services::Services;
 use crate::subscription_health::circuit_breaker::{BreakerHandle, BreakerInfo, BreakerOptions};
 use crate::subscription_health::{SubscriptionHealthTracker, published_settings};
@@ -95,6 +96,12 @@ impl ReportingNode {
     /// The values that this node fills into typed messages: its id, the time and a random number.
     pub fn stamp(&self) -> Stamp {
         self.state.context.stamp()
+    }
+
+    /// The blocked names, the ended tokens and the team listeners of the mesh.
+    #[doc(hidden)]
+    pub fn team(&self) -> Team {
+        Team::new(self.state.context.clone(), self.state.records.clone())
     }
 
     /// Records on `audit` who has changed something, even while the integration is disabled.

@@ -1,7 +1,8 @@
 //! What all nodes know for the people who share a mesh: which names are blocked, whose tokens are ended, and the URLs of the
-//! team listeners. All are kept with the silences.
+//! team listeners. All are in the shared [register](super).
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_access::MAX_USER_TOKEN_AGE;
@@ -12,8 +13,9 @@ use bellwether_message::{Digest, Epoch, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::alerts::AlertsPart;
+use super::Records;
 use crate::audit::Change;
+use crate::context::Context;
 
 /// Maximum number of blocked principals, and of blocked users. A node refuses further names; each side of a cut counts its own.
 const MAX_BLOCKED: usize = 1_000;
@@ -31,7 +33,8 @@ const PRINCIPAL: &str = "principal";
 /// The blocked names and the team listeners of the mesh. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Team {
-    pub(crate) node: AlertsPart,
+    node: Arc<Context>,
+    records: Records,
 }
 
 /// A name whose clients no node serves.
@@ -73,16 +76,20 @@ struct Announced {
 }
 
 impl Team {
+    pub(crate) fn new(node: Arc<Context>, records: Records) -> Self {
+        Self { node, records }
+    }
+
     /// The blocked names, in alphabetical order.
     pub fn blocked(&self) -> Vec<BlockedName> {
-        let all = self.node.uses.read().register().all(BLOCKED);
+        let all = self.records.read().register().all(BLOCKED);
         all.into_iter().map(|(_, blocked)| blocked).collect()
     }
 
     /// Returns a function that says whether a name is blocked at the time of its call. A block that this release cannot
     /// read counts, too.
     pub fn block_check(&self) -> impl Fn(&str) -> bool + Send + Sync + use<> {
-        let records = self.node.uses.clone();
+        let records = self.records.clone();
         move |name| {
             let known = records.read();
             let record = known.register().record(&format!("{BLOCKED}{name}"));
@@ -93,7 +100,7 @@ impl Team {
     /// A number that changes whenever the blocked names or ended tokens may have changed.
     #[doc(hidden)]
     pub fn version(&self) -> u64 {
-        self.node.uses.read().register().changes()
+        self.records.read().register().changes()
     }
 
     /// Blocks a name, and waits for up to 2 s until the running nodes have stored that. A blocked name is blocked anew,
@@ -126,19 +133,19 @@ impl Team {
 
     async fn change(&self, name: &str, block: Option<Value>, by: &str) -> Result<BlockChange, BlockError> {
         let (node, action) = (&self.node, if block.is_some() { "block" } else { "unblock" });
-        let record = node
-            .uses
+        let record = self
+            .records
             .put(&format!("{BLOCKED}{name}"), block, node)
             .ok_or(BlockError::Unknown)?;
         node.audit(by, Change::new(PRINCIPAL, name, action));
         // The client may go before all nodes are asked.
-        node.uses.publish(vec![record.clone()], node);
-        Ok(node.uses.enforce(record, node).await)
+        self.records.publish(vec![record.clone()], node);
+        Ok(self.records.enforce(record, node).await)
     }
 
     /// Returns a function that says when a maker has last ended the tokens of a user, in milliseconds since 1970.
     pub fn end_check(&self) -> impl Fn(&str, &str) -> Option<u64> + Send + Sync + use<> {
-        let records = self.node.uses.clone();
+        let records = self.records.clone();
         move |maker, user| {
             let known = records.read();
             let record = known.register().record(&end_key(maker, user))?;
@@ -156,16 +163,17 @@ impl Team {
             return Err(BlockError::TooManyEnded);
         }
         node.audit(maker, Change::new(PRINCIPAL, user, "end_tokens"));
-        let (mut change, latest) = node.uses.end_tokens(&key, now, node).await;
+        let (mut change, latest) = self.records.end_tokens(&key, now, node).await;
         // A node whose clock is ahead has made tokens that seem to be later.
         if latest.as_millis() / 1_000 > now.as_millis() / 1_000 {
-            (change, _) = node.uses.end_tokens(&key, latest, node).await;
+            (change, _) = self.records.end_tokens(&key, latest, node).await;
         }
         Ok(change)
     }
 
     fn has_no_room_for(&self, key: &str) -> bool {
-        let (since, known) = (ends_needed_since(&self.node), self.node.uses.read());
+        let since = ends_needed_since(&self.node);
+        let known = self.records.read();
         let counts = |record: &&Record| is_end(record) && record.at >= since;
         known.register().records().len() >= MAX_ENDED
             && known.register().record(key).filter(counts).is_none()
@@ -188,10 +196,10 @@ impl Team {
         );
         let mut ticks = node.interval(ANNOUNCE_EVERY);
         loop {
-            let known: Option<Announced> = node.uses.read().register().get(&key);
+            let known: Option<Announced> = self.records.read().register().get(&key);
             if known.as_ref() != Some(&own) {
-                node.uses
-                    .publish(Vec::from_iter(node.uses.put(&key, Some(json!(own)), node)), node);
+                let changed = self.records.put(&key, Some(json!(own)), node);
+                self.records.publish(Vec::from_iter(changed), node);
             }
             ticks.tick().await;
         }
@@ -200,7 +208,7 @@ impl Team {
     /// The running nodes that have a team listener, with its URL, in the order of their names.
     pub fn urls(&self) -> Vec<(NodeId, String)> {
         let members = self.node.members().into_iter();
-        let known = self.node.uses.read();
+        let known = self.records.read();
         members
             .filter(|member| matches!(member.state, MemberState::Own | MemberState::Alive))
             .filter_map(|member| {
@@ -222,14 +230,14 @@ fn is_end(record: &Record) -> bool {
 }
 
 /// The tokens of earlier ends have expired, also by a clock that is a minute behind.
-fn ends_needed_since(node: &AlertsPart) -> Timestamp {
+fn ends_needed_since(node: &Context) -> Timestamp {
     node.mesh_time().before(MAX_USER_TOKEN_AGE + Duration::from_secs(60))
 }
 
 /// Removes ends whose tokens have expired, no more at once than nodes remember as removed. Returns the changed records.
-pub(crate) fn remove_expired_ends(node: &AlertsPart) -> Vec<Record> {
+pub(crate) fn remove_expired_ends(records: &Records, node: &Context) -> Vec<Record> {
     let since = ends_needed_since(node);
-    node.uses.change(|known| {
+    records.change(|known| {
         let expired = known.register().records().filter(|it| is_end(it) && it.at < since);
         let keys = Vec::from_iter(expired.take(MAX_REMOVED).map(|record| record.key.clone()));
         keys.iter().filter_map(|key| known.set(key, None, node)).collect()
@@ -242,8 +250,8 @@ fn is_on_loopback(url: &str) -> bool {
 }
 
 /// Removes the URLs of the hosts that are no members any more. Returns the changed records.
-pub(crate) fn remove_former_urls(node: &AlertsPart) -> Vec<Record> {
-    let mut hosts = node.uses.read().register().all::<Value>(URLS);
+pub(crate) fn remove_former_urls(records: &Records, node: &Context) -> Vec<Record> {
+    let mut hosts = records.read().register().all::<Value>(URLS);
     for member in node
         .mesh()
         .into_iter()
@@ -254,6 +262,6 @@ pub(crate) fn remove_former_urls(node: &AlertsPart) -> Vec<Record> {
     }
     hosts
         .iter()
-        .filter_map(|(host, _)| node.uses.put(&format!("{URLS}{host}"), None, node))
+        .filter_map(|(host, _)| records.put(&format!("{URLS}{host}"), None, node))
         .collect()
 }

@@ -135,7 +135,7 @@ impl Listeners {
             ..
         } = self;
         // The NATS listener may be the only listener.
-        access.block_where(node.alerts().team().block_check());
+        access.block_where(node.internals().team().block_check());
         let sharing = node.internals().share_revoked_tokens(access.clone());
         let nats = async {
             let has_listener = nats.is_some();

@@ -99,7 +99,7 @@ pub(super) async fn announce(node: &Node, url: Option<TeamUrl>, failure: Option<
             .keeper()
             .end(problem(format!("{own} listens at {address}")));
     }
-    node.alerts().team().announce(url.to_string()).await
+    node.internals().team().announce(url.to_string()).await
 }
 
 /// Whether an address is outside the ranges of private networks and VPNs.
