@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 use self::flow::NodeFlow;
 use self::key::NodeKey;
 use self::reader::Reader;
+use crate::messaging::member_lists::{MemberLists, Newest};
 use crate::messaging::publishing::Searched;
-use crate::monitoring::member_lists::{MemberLists, Newest};
 use crate::node::Node;
 
 const NOT_JOINED: &str =

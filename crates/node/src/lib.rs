@@ -90,14 +90,14 @@ pub use self::internals::Internals;
 #[doc(hidden)]
 pub use self::messaging::known_members::remembered_members;
 #[doc(hidden)]
+pub use self::messaging::member_lists;
+#[doc(hidden)]
 pub use self::messaging::presence;
 #[doc(inline)]
 pub use self::messaging::publishing::Confirmed;
 pub use self::messaging::stored_names::with_stored_name;
 #[doc(inline)]
 pub use self::messaging::{event_types, keys, later, publishing};
-#[doc(hidden)]
-pub use self::monitoring::member_lists;
 pub use self::node::{Node, StartError};
 #[doc(inline)]
 pub use bellwether_message::views::LiveReport;

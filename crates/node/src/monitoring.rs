@@ -1,9 +1,8 @@
 //! Reports, problems and snapshots.
 
+pub mod backend_lists;
 mod clients;
 pub(crate) mod disk_alerts;
-#[doc(hidden)]
-pub mod member_lists;
 pub(crate) mod os_process;
 pub(crate) mod problems;
 pub(crate) mod reporting;

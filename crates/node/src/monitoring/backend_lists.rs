@@ -8,7 +8,7 @@ use bellwether_message::views::member_list::MemberList;
 use bellwether_reporting::rules::backends::BackendFacts;
 use tokio::sync::watch;
 
-use super::{Newest, interval};
+use crate::messaging::member_lists::{Newest, interval};
 use crate::node::Node;
 
 /// Interval at which the profiles and silences are looked at.
@@ -16,7 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Time in which the profiles and silences of the other nodes arrive, after the start or a cut.
 const RECORDS_WITHIN: Duration = Duration::from_secs(4);
 
-pub(super) async fn follow(node: Node, mut lists: Newest<MemberList>, sender: watch::Sender<Option<Arc<BackendList>>>) {
+pub(crate) async fn follow(node: Node, mut lists: Newest<MemberList>, sender: watch::Sender<Option<Arc<BackendList>>>) {
     let mut ticks = interval(&node, LOOK_EVERY);
     let mut follower = BackendFollower::default();
     let mut cut_off_at = Duration::ZERO;

@@ -9,18 +9,18 @@ use tokio_util::sync::CancellationToken;
 type Lists<L> = watch::Receiver<Option<Arc<L>>>;
 
 /// Starts the task for the first watcher. The task ends when its sender is closed, which is after the last.
-pub(super) struct OnDemand<L> {
+pub(crate) struct OnDemand<L> {
     running: Mutex<Weak<Lists<L>>>,
     stop: CancellationToken,
 }
 
 impl<L> OnDemand<L> {
-    pub(super) fn new(stop: CancellationToken) -> Self {
+    pub(crate) fn new(stop: CancellationToken) -> Self {
         let running = Mutex::default();
         Self { running, stop }
     }
 
-    pub(super) fn subscribe<F>(&self, task: impl FnOnce(watch::Sender<Option<Arc<L>>>) -> F) -> Newest<L>
+    pub(crate) fn subscribe<F>(&self, task: impl FnOnce(watch::Sender<Option<Arc<L>>>) -> F) -> Newest<L>
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -55,7 +55,7 @@ impl<L> Newest<L> {
     }
 
     /// Waits for another list. False once the node stops. Cancel safe.
-    pub(super) async fn has_next(&mut self) -> bool {
+    pub(crate) async fn has_next(&mut self) -> bool {
         self.lists.changed().await.is_ok()
     }
 }

@@ -3,7 +3,6 @@
 //! A node that is cut off finds the members down one after the other, and knows that it is cut off only after the last. So a
 //! loss is passed on only once another member has answered.
 
-mod backends;
 mod newest;
 
 use std::collections::BTreeSet;
@@ -20,7 +19,8 @@ use tokio::time::Interval;
 use tokio_util::sync::CancellationToken;
 
 pub use self::newest::Newest;
-use self::newest::OnDemand;
+pub(crate) use self::newest::OnDemand;
+use crate::monitoring::backend_lists as backends;
 use crate::node::Node;
 
 /// Interval at which the members are listed while they are watched. Changes of tags wake nobody.
@@ -57,7 +57,7 @@ impl MemberLists {
     }
 }
 
-fn interval(node: &Node, period: Duration) -> Interval {
+pub(crate) fn interval(node: &Node, period: Duration) -> Interval {
     match node.mesh() {
         Some(mesh) => mesh.interval(period),
         None => tokio::time::interval(period),
