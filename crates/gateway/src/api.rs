@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bellwether::Node;
+use bellwether::backend_lists::BackendLists;
 use bellwether::member_lists::MemberLists;
 use bellwether_access::Access;
 use bellwether_delivery::max_payload_bytes;
@@ -30,6 +31,7 @@ pub(crate) struct GatewayState {
     pub(crate) endpoints: Option<Endpoints>,
     pub(crate) kept_snapshots: KeptSnapshots,
     pub(crate) member_lists: MemberLists,
+    pub(crate) backend_lists: BackendLists,
     /// Returns how many log lines the program has lost, if it counts them.
     pub(crate) dropped_log_lines: Option<fn() -> u64>,
     pub(crate) guard: Guard,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Node;
+use bellwether::backend_lists::BackendLists;
 use bellwether::host::bind_second;
 use bellwether::member_lists::MemberLists;
 use bellwether_access::Access;
@@ -227,6 +228,7 @@ impl Gateway {
                 endpoints: self.endpoints,
                 kept_snapshots: KeptSnapshots::default(),
                 member_lists: MemberLists::new(stop.clone()),
+                backend_lists: BackendLists::new(stop.clone()),
                 dropped_log_lines: self.dropped_log_lines,
                 guard: Guard {
                     hosts: self.hosts,

@@ -21,6 +21,7 @@ use self::key::NodeKey;
 use self::reader::Reader;
 use crate::messaging::member_lists::{MemberLists, Newest};
 use crate::messaging::publishing::Searched;
+use crate::monitoring::backend_lists::BackendLists;
 use crate::node::Node;
 
 const NOT_JOINED: &str =
@@ -30,52 +31,60 @@ const NOT_JOINED: &str =
 impl Node {
     /// A new [`Bus`] at this node. [Closing](Bus::close) it shuts the node down.
     pub fn bus(&self) -> Bus {
-        Bus::new(OfNode(self.clone(), MemberLists::new(CancellationToken::new())))
+        Bus::new(OfNode {
+            node: self.clone(),
+            members: MemberLists::new(CancellationToken::new()),
+            backends: BackendLists::new(CancellationToken::new()),
+        })
     }
 }
 
-struct OfNode(Node, MemberLists);
+struct OfNode {
+    node: Node,
+    members: MemberLists,
+    backends: BackendLists,
+}
 
 impl Adapter for OfNode {
     fn publish(&self, instance: Instance, draft: Draft) -> BoxFuture<'_, Result<MessageId, Error>> {
         Box::pin(async move {
             // A loop of publishes must leave time to the links, which may share its thread.
             tokio::task::coop::consume_budget().await;
-            let id = publish_now(&self.0, instance, &draft).await?;
-            if id.node == *self.0.id() {
-                (self.0.stored(&id).await).map_err(|err| Error::Uncertain(err.into()))?;
+            let id = publish_now(&self.node, instance, &draft).await?;
+            if id.node == *self.node.id() {
+                (self.node.stored(&id).await).map_err(|err| Error::Uncertain(err.into()))?;
             }
             Ok(id)
         })
     }
 
     fn flow(&self, failures: Arc<Failures>) -> Box<dyn Flow> {
-        Box::new(NodeFlow::new(self.0.clone(), failures))
+        Box::new(NodeFlow::new(self.node.clone(), failures))
     }
 
     fn subscribe(&self, wanted: Wanted) -> BoxFuture<'_, Result<Box<dyn Feed<Received>>, Error>> {
-        Box::pin(async move { Ok(Box::new(Reader::open(&self.0, wanted).await?) as _) })
+        Box::pin(async move { Ok(Box::new(Reader::open(&self.node, wanted).await?) as _) })
     }
 
     fn watch_members(&self) -> BoxFuture<'_, Result<Lists<MemberList>, Error>> {
-        Box::pin(async { Ok(lists_of(self.1.subscribe(&self.0))) })
+        Box::pin(async { Ok(lists_of(self.members.subscribe(&self.node))) })
     }
 
     fn watch_backends(&self, _service: &str) -> BoxFuture<'_, Result<Lists<BackendList>, Error>> {
-        Box::pin(async { Ok(lists_of(self.1.subscribe_to_backends(&self.0))) })
+        Box::pin(async { Ok(lists_of(self.backends.subscribe(&self.node, &self.members))) })
     }
 
     fn key(&self, bucket: &str, name: &str) -> Result<Box<dyn Key>, Error> {
         let bucket = Bucket::new(bucket).map_err(Error::failed)?;
         Ok(Box::new(NodeKey {
-            bucket: self.0.streams().bucket(&bucket),
+            bucket: self.node.streams().bucket(&bucket),
             name: name.to_owned(),
         }))
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async {
-            let (has_joined, stopped) = (has_joined(&self.0).await, self.0.shutdown().await);
+            let (has_joined, stopped) = (has_joined(&self.node).await, self.node.shutdown().await);
             let words = match stopped.unconfirmed.first() {
                 _ if !has_joined => NOT_JOINED.to_owned(),
                 Some(peer) => format!("not all peers have confirmed the last messages, among them {peer}"),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bellwether_broker::{PublishError, Withheld};
+use bellwether_message::views::Tags;
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_reporting::ReportingNode;
 use bellwether_streams::StreamName;
@@ -41,6 +42,11 @@ pub(crate) fn withheld_from_replays(node: &Node) -> Arc<dyn Withheld> {
 /// Withholds the requests that are not meant for this host, whose tags are a setting of monitoring.
 pub(crate) fn request_guard(node: &Node) -> Arc<dyn Withheld> {
     node.monitoring().request_guard.clone()
+}
+
+/// The tags of a host, which are part of its profile in monitoring.
+pub(crate) fn tags_of(node: &Node, member: &NodeId) -> Tags {
+    node.services().tags_of(member)
 }
 
 /// A stream whose copy has to be filled before the node is ready.

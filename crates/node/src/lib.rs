@@ -98,6 +98,8 @@ pub use self::messaging::publishing::Confirmed;
 pub use self::messaging::stored_names::with_stored_name;
 #[doc(inline)]
 pub use self::messaging::{event_types, keys, later, publishing};
+#[doc(hidden)]
+pub use self::monitoring::backend_lists;
 pub use self::node::{Node, StartError};
 #[doc(inline)]
 pub use bellwether_message::views::LiveReport;

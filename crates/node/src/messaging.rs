@@ -7,6 +7,7 @@ pub mod event_types;
 pub mod keys;
 pub(crate) mod known_members;
 pub mod later;
+#[doc(hidden)]
 pub mod member_lists;
 pub(crate) mod members;
 pub mod presence;

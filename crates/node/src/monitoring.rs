@@ -1,5 +1,6 @@
 //! Reports, problems and snapshots.
 
+#[doc(hidden)]
 pub mod backend_lists;
 mod clients;
 pub(crate) mod disk_alerts;

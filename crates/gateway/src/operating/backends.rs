@@ -90,7 +90,7 @@ impl Selection for BackendSelection {
     const EVENT: &str = "backends";
 
     fn subscribe(api: &Api) -> Newest<BackendList> {
-        api.member_lists.subscribe_to_backends(&api.node)
+        api.backend_lists.subscribe(&api.node, &api.member_lists)
     }
 
     fn select(&self, all: &BackendList) -> BackendList {

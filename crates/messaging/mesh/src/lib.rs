@@ -51,7 +51,7 @@ pub use self::network::identity::IdentityError;
 pub use self::network::probe::{PathState, examine_path};
 pub use self::network::unauthenticated::UnauthenticatedPeers;
 pub use self::questions::work_stream::{WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
-pub use self::questions::{Asked, Missing, NoAnswer, Raw, Subject, Wire};
+pub use self::questions::{Asked, CLOCK, Missing, NoAnswer, Raw, Subject, Wire};
 pub use self::shared::Mesh;
 pub use self::stored_register::{RegisterState, StoredRegister};
 pub use self::subscribing::resume_token::{ResumeToken, ResumeTokenError};

@@ -38,6 +38,11 @@ const MAX_BYTES: usize = 128 * 1024 * 1024;
 /// Priority of questions and answers, below every feed on the lane: they must not delay live messages.
 const PRIORITY: i32 = -3;
 
+/// Asks for the time of another node: milliseconds since 1970, as i64 LE. Nodes that answer late do not count.
+///
+/// It is the cheapest question, so it also serves to see whether a node is reached. The reports of a node answer it.
+pub const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
+
 /// A kind of question: `Q` is asked, and `A` is answered.
 #[derive(Debug)]
 pub struct Subject<Q, A> {

@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, Mesh, NoAnswer, Raw, Subject};
-use bellwether_message::views::backends::BackendList;
+use bellwether_mesh::{CLOCK, Mesh, NoAnswer, Raw};
 use bellwether_message::views::member_list::{MemberList, WatchedMember};
 use bellwether_message::views::roster::LifeState;
 use rand::seq::IteratorRandom;
@@ -20,13 +19,11 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::newest::Newest;
 pub(crate) use self::newest::OnDemand;
-use crate::monitoring::backend_lists as backends;
+use crate::hooks;
 use crate::node::Node;
 
 /// Interval at which the members are listed while they are watched. Changes of tags wake nobody.
 const LIST_EVERY: Duration = Duration::from_millis(400);
-/// The cheapest question that the nodes of all zones answer. Only the arrival of the answer counts.
-const PROBE: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
 /// Members that are asked. They are drawn at random, since some may have failed together with the lost member.
 const PROBED: usize = 8;
 /// Time in which the tags of the hosts arrive, after a cut or the first join.
@@ -34,26 +31,16 @@ const TAGS_WITHIN: Duration = Duration::from_secs(1);
 /// Time in which the members that run are linked again, after the first of them. Dials leave pauses of up to four seconds.
 const RELINKED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Runs one task that lists the members, and one that lists the backends, each as long as it has a watcher.
-pub struct MemberLists {
-    members: OnDemand<MemberList>,
-    backends: OnDemand<BackendList>,
-}
+/// Runs one task that lists the members, as long as it has a watcher.
+pub struct MemberLists(OnDemand<MemberList>);
 
 impl MemberLists {
     pub fn new(stop: CancellationToken) -> Self {
-        Self {
-            members: OnDemand::new(stop.clone()),
-            backends: OnDemand::new(stop),
-        }
+        Self(OnDemand::new(stop))
     }
 
     pub fn subscribe(&self, node: &Node) -> Newest<MemberList> {
-        self.members.subscribe(|sender| follow(node.clone(), sender))
-    }
-
-    pub fn subscribe_to_backends(&self, node: &Node) -> Newest<BackendList> {
-        (self.backends).subscribe(|sender| backends::follow(node.clone(), self.subscribe(node), sender))
+        self.0.subscribe(|sender| follow(node.clone(), sender))
     }
 }
 
@@ -84,9 +71,8 @@ async fn follow(node: Node, sender: watch::Sender<Option<Arc<MemberList>>>) {
 }
 
 fn members_of(node: &Node) -> Vec<WatchedMember> {
-    let services = node.services();
     let member = |name, state, address, epoch| {
-        let tags = services.tags_of(&name);
+        let tags = hooks::tags_of(node, &name);
         WatchedMember::new(name, state, address, epoch, tags)
     };
     if node.mesh().is_none() {
@@ -111,7 +97,8 @@ async fn is_answered(node: &Node, mesh: &Mesh, seen: &[WatchedMember]) -> bool {
     if others.is_empty() {
         return !mesh.is_cut_off();
     }
-    let mut asked = mesh.ask_all(&PROBE, others, &Raw::default());
+    // The cheapest question that the nodes of all zones answer. Only the arrival of the answer counts.
+    let mut asked = mesh.ask_all(&CLOCK, others, &Raw::default());
     // A node that is starting refuses the question, which also shows that it is reached.
     asked.next().await.is_some() || asked.all().await.1.values().any(|why| *why == NoAnswer::Refused)
 }

@@ -7,8 +7,9 @@ use bellwether_message::views::backends::{BackendFollower, BackendList};
 use bellwether_message::views::member_list::MemberList;
 use bellwether_reporting::rules::backends::BackendFacts;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
-use crate::messaging::member_lists::{Newest, interval};
+use crate::messaging::member_lists::{MemberLists, Newest, OnDemand, interval};
 use crate::node::Node;
 
 /// Interval at which the profiles and silences are looked at.
@@ -16,7 +17,22 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Time in which the profiles and silences of the other nodes arrive, after the start or a cut.
 const RECORDS_WITHIN: Duration = Duration::from_secs(4);
 
-pub(crate) async fn follow(node: Node, mut lists: Newest<MemberList>, sender: watch::Sender<Option<Arc<BackendList>>>) {
+/// Runs one task that lists the backends, as long as it has a watcher.
+pub struct BackendLists(OnDemand<BackendList>);
+
+impl BackendLists {
+    pub fn new(stop: CancellationToken) -> Self {
+        Self(OnDemand::new(stop))
+    }
+
+    /// The task is one more watcher of the `members`.
+    pub fn subscribe(&self, node: &Node, members: &MemberLists) -> Newest<BackendList> {
+        self.0
+            .subscribe(|sender| follow(node.clone(), members.subscribe(node), sender))
+    }
+}
+
+async fn follow(node: Node, mut lists: Newest<MemberList>, sender: watch::Sender<Option<Arc<BackendList>>>) {
     let mut ticks = interval(&node, LOOK_EVERY);
     let mut follower = BackendFollower::default();
     let mut cut_off_at = Duration::ZERO;

@@ -4,7 +4,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, MemberState, Raw, Subject};
+use bellwether_mesh::{CLOCK, MemberState, Raw};
 use bellwether_message::{NodeId, Severity, Timestamp};
 use bellwether_problems::limits::{CLOCK_ERROR_MS, CLOCK_WARNING_MS};
 use bellwether_problems::{Kind, Problem};
@@ -14,8 +14,6 @@ use tokio::time::Instant;
 
 use crate::reporters::ReportersPart;
 
-/// Asks for the time of another node: milliseconds since 1970, as i64 LE. Nodes that answer late do not count.
-pub(super) const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
 /// Interval between two comparisons.
 const PERIOD: Duration = Duration::from_secs(30);
 /// Maximum number of other nodes that are asked. Further nodes are not.

@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, Member, MemberState, Mesh, Raw, Subject};
+use bellwether_mesh::{CLOCK, Lane, Member, MemberState, Mesh, Raw, Subject};
 use bellwether_message::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::reporters::clock::CLOCK;
 
 /// Asks whether a node answers the asked node. It takes less than the second for which losses settle, so no alert waits.
 const REACHES: Subject<NodeId, bool> = Subject::new("reaches", Lane::Urgent).within(Duration::from_millis(900));
