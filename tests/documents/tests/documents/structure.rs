@@ -1,6 +1,8 @@
-//! Checks that the bus stands alone, the order of the folders of `streams` and `reporting`, and the size of types and functions.
-//! The compiler guards an order only between crates.
+//! Checks that the bus stands alone, the order of the folders of `mesh`, `streams` and `reporting`, and the size of types and
+//! functions. The compiler guards an order only between crates.
 //! The checks read the text, and rely on the layout that `rustfmt` gives it.
+
+mod mesh;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{read_dir, read_to_string};
@@ -235,11 +237,17 @@ fn only_the_keeper_publishes_the_alerts_of_a_node() {
 }
 
 fn check_order(name: &str, folders: &[&str]) {
+    let wrong = upward_imports(&sources(name), folders);
+    assert!(wrong.is_empty(), "not `crate::` and a folder below: {wrong:#?}");
+}
+
+/// The lines that name anything but their own folder, or one after it among the `folders`.
+fn upward_imports(sources: &[Source], folders: &[&str]) -> Vec<String> {
     let level = |folder: &str| folders.iter().position(|known| *known == folder);
     let mut wrong = Vec::new();
-    for source in sources(name).iter().filter(|source| source.module != ["lib"]) {
+    for source in sources.iter().filter(|source| source.module != ["lib"]) {
         let own = level(source.folder());
-        assert!(own.is_some(), "add `{}` to the folders of {name}", source.folder());
+        assert!(own.is_some(), "add `{}` to {folders:?}", source.folder());
         let mut depth = source.module.len();
         for (index, line) in source.lines.iter().enumerate() {
             depth += usize::from(line == "mod tests {");
@@ -250,7 +258,7 @@ fn check_order(name: &str, folders: &[&str]) {
             }
         }
     }
-    assert!(wrong.is_empty(), "not `crate::` and a folder below: {wrong:#?}");
+    wrong
 }
 
 #[test]
