@@ -2,8 +2,8 @@
 //! event tags and fields, and publishes the same. Modules and tests are named after the parts of ExESDB Gater's
 //! documentation that they cover.
 //!
-//! `tests/PROMISES.md` lists the features of ExESDB Gater with the tests that show them. `rules`, `structure` and
-//! `workflows` check the sources of this project.
+//! `tests/PROMISES.md` lists the features of ExESDB Gater with the tests that show them. `capabilities`, `rules`,
+//! `structure` and `workflows` check the sources of this project.
 
 #![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
 
@@ -16,6 +16,8 @@ mod messages_module;
 mod event_driven_architecture;
 
 mod gater_architecture;
+
+mod capabilities;
 
 mod promises;
 
