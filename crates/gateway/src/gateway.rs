@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Node;
+use bellwether::backend_lists::BackendLists;
 use bellwether::host::bind_second;
 use bellwether::member_lists::MemberLists;
 use bellwether_access::Access;
@@ -218,8 +219,8 @@ impl Gateway {
             let listeners = listeners.map_err(ServeError)?;
             let team_host = self.team.as_ref().map(|team| team.host.clone());
             let team = self.team.map(TeamListener::listen).transpose().map_err(ServeError)?;
-            access.block_where(node.alerts().team().block_check());
-            access.end_tokens_where(node.alerts().team().end_check());
+            access.block_where(node.internals().team().block_check());
+            access.end_tokens_where(node.internals().team().end_check());
             let api = Arc::new(GatewayState {
                 node: node.clone(),
                 access: access.clone(),
@@ -227,6 +228,7 @@ impl Gateway {
                 endpoints: self.endpoints,
                 kept_snapshots: KeptSnapshots::default(),
                 member_lists: MemberLists::new(stop.clone()),
+                backend_lists: BackendLists::new(stop.clone()),
                 dropped_log_lines: self.dropped_log_lines,
                 guard: Guard {
                     hosts: self.hosts,

@@ -90,6 +90,8 @@ pub use self::internals::Internals;
 #[doc(hidden)]
 pub use self::messaging::known_members::remembered_members;
 #[doc(hidden)]
+pub use self::messaging::member_lists;
+#[doc(hidden)]
 pub use self::messaging::presence;
 #[doc(inline)]
 pub use self::messaging::publishing::Confirmed;
@@ -97,7 +99,7 @@ pub use self::messaging::stored_names::with_stored_name;
 #[doc(inline)]
 pub use self::messaging::{event_types, keys, later, publishing};
 #[doc(hidden)]
-pub use self::monitoring::member_lists;
+pub use self::monitoring::backend_lists;
 pub use self::node::{Node, StartError};
 #[doc(inline)]
 pub use bellwether_message::views::LiveReport;
@@ -110,6 +112,8 @@ pub use bellwether_broker::{
 };
 #[doc(hidden)]
 pub use bellwether_reporting::audit;
+#[doc(hidden)]
+pub use bellwether_reporting::register::team;
 #[doc(hidden)]
 pub use bellwether_reporting::rules::look_alikes::look_alike_warning;
 #[doc(hidden)]

@@ -4,8 +4,6 @@ mod collection;
 mod file;
 mod keeper;
 pub(crate) mod silences;
-#[doc(hidden)]
-pub mod team;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,9 +31,10 @@ use self::keeper::Kept;
 pub(crate) use self::keeper::{Audience, NODE_RECOVERED};
 #[doc(hidden)]
 pub use self::keeper::{Keeper, OpenAlert};
+use self::silences::MergedHosts;
 pub use self::silences::Silences;
-use self::silences::{MergedHosts, Records};
 use crate::integration::PublishTypedError;
+use crate::register::Records;
 #[doc(hidden)]
 pub use crate::rules::alert_book::named;
 use crate::rules::common_cause::mark_followers;
@@ -298,14 +297,6 @@ impl Alerts {
     /// The silences of the mesh.
     pub fn silences(&self) -> Silences {
         Silences {
-            node: self.node.clone(),
-        }
-    }
-
-    /// The blocked names and the team listeners of the mesh.
-    #[doc(hidden)]
-    pub fn team(&self) -> team::Team {
-        team::Team {
             node: self.node.clone(),
         }
     }

@@ -20,12 +20,12 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::alerts::silences::{self, Records};
-use crate::alerts::{self, AlertsPart, AlertsState};
+use crate::alerts::{self, AlertsPart, AlertsState, silences};
 use crate::context::{AllParts, Context, FileWork, IntegrationState, Part, Standing};
 use crate::emitters::{EmitterPools, EmittersPart};
 use crate::log_bridge::{self, LogsPart, LogsState};
 use crate::metrics::{self, Metrics, MetricsPart};
+use crate::register::Records;
 use crate::reporters::{self, Findings, ReportersPart, system};
 use crate::rules::series::OwnSeries;
 use crate::services::{self, ServicesPart, ServicesState};
@@ -49,6 +49,7 @@ pub struct ReportingNode {
 #[derive(Debug)]
 struct State {
     context: Arc<Context>,
+    records: Records,
     alerts: AlertsPart,
     reporters: ReportersPart,
     metrics: MetricsPart,
@@ -92,9 +93,9 @@ impl ReportingNode {
                 spans,
                 parts: parts.clone(),
             };
-            let silences = Records::open(disk.clone(), data_dir, is_writable);
+            let records = Records::open(disk.clone(), data_dir, is_writable);
             let thresholds = metrics::StoredThresholds::open(disk, data_dir, is_writable);
-            State::new(Arc::new(context), settings, silences, thresholds)
+            State::new(Arc::new(context), settings, records, thresholds)
         });
         let supervisor = &state.context.supervisor;
         if settings.alerting.enabled {
@@ -171,7 +172,7 @@ impl ReportingNode {
         services::write_last(&node.state.services).await;
         log_bridge::write_filters(&node.state.logs).await;
         node.state.metrics.state.close().await;
-        node.state.alerts.uses.close().await;
+        node.state.records.close().await;
     }
 
     /// Counts a message if it is a log entry, and checks whether the published filters admit it. They apply while the
@@ -203,10 +204,10 @@ impl State {
     fn new(
         context: Arc<Context>,
         settings: &IntegrationSettings,
-        silences: Records,
+        records: Records,
         thresholds: metrics::StoredThresholds,
     ) -> Self {
-        let alerts = Part::new(&context, AlertsState::new(&settings.alerting), silences);
+        let alerts = Part::new(&context, AlertsState::new(&settings.alerting), records.clone());
         let health =
             SubscriptionHealthState::new(settings.health_monitoring.rules(), settings.store_monitoring.clone());
         let health = Part::new(&context, health, alerts.clone());
@@ -222,6 +223,7 @@ impl State {
             emitters: Part::new(&context, EmitterPools::default(), health.clone()),
             health,
             alerts,
+            records,
             context,
             has_heard_0_9: AtomicBool::new(false),
         }

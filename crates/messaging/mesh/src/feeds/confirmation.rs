@@ -9,8 +9,7 @@ use bellwether_protocol::replay::plan::Fate;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-use crate::mesh::Mesh;
-use crate::shared::Shared;
+use crate::shared::{Mesh, Shared};
 
 /// Longest time between two checks of the outcomes. No acknowledgement arrives for a message that a peer did not want
 /// any more when its turn came.
@@ -167,7 +166,7 @@ impl Mesh {
 
 /// Returns the outcome at a peer; `None` while it is open.
 fn current_outcome(shared: &Shared, instance: Instance, seq: u64, peer: &Source) -> Option<Outcome> {
-    if shared.roster.lock().is_epoch_over(peer) {
+    if shared.members.roster().is_epoch_over(peer) {
         return Some(Outcome::Lost);
     }
     let session = shared.links.to_node(&peer.node)?;

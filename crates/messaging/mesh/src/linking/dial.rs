@@ -15,11 +15,14 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream, TransportErrorC
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::feeds::writer::SendError;
-use crate::linking::close::Close;
-use crate::linking::control_stream::{self, ControlError};
+use crate::hooks;
 use crate::linking::dial_limits::Dial;
 use crate::linking::links::Link;
+use crate::linking::patience::patiently;
+use crate::linking::too_old::refuses_release_of;
+use crate::linking::writer::SendError;
+use crate::network::close::Close;
+use crate::network::control_stream::{self, ControlError};
 use crate::network::endpoint::ConnectError;
 use crate::network::identity::{Identity, UnrelatedNode, certified_node};
 use crate::shared::Shared;
@@ -65,14 +68,14 @@ pub(crate) fn dial<'a>(
     Box::pin(async move {
         let connection = connect(shared, (link, to), node, lane, turn).await?;
         // Before the hello, after which the node there would dial back.
-        if let Some(stranger) = node.is_none().then(|| shared.stranger_on(link, &connection)).flatten() {
+        if node.is_none()
+            && let Some(stranger) = hooks::stranger_on(shared, link, &connection)
+        {
             Close::Gone.close(&connection);
             return Err(LinkError::Stranger(stranger));
         }
         let within = WELCOME_WITHIN + connection.rtt() * 2;
-        let welcomed = shared
-            .patiently(within, exchange_hello(shared, &connection, lane, number))
-            .await;
+        let welcomed = patiently(shared, within, exchange_hello(shared, &connection, lane, number)).await;
         // Keys may have been removed since the handshake.
         if !shared.endpoints.trusts(&connection) {
             Close::KeyRemoved.close(&connection);
@@ -112,12 +115,12 @@ async fn connect(
     mut dial: Dial<'_>,
 ) -> Result<Connection, LinkError> {
     let name = Identity::server_name(node);
-    if shared.doubts_itself() {
+    if shared.members.doubts_itself() {
         dial.take_longest();
     }
     let begun = Instant::now();
     let (endpoints, round_trip) = (&shared.endpoints, shared.dial_limits.busy_round_trip());
-    let is_in_crowd = lane == Lane::Urgent && shared.roster.lock().is_crowd();
+    let is_in_crowd = lane == Lane::Urgent && shared.members.roster().is_crowd();
     if is_in_crowd && node.is_some() {
         dial.expect_crowd(link.distance());
     }
@@ -182,7 +185,7 @@ pub(crate) async fn exchange_hello(
     lane: Lane,
     link: u64,
 ) -> Result<(SendStream, RecvStream, Welcome), LinkError> {
-    if shared.refuses_release_of(connection) {
+    if refuses_release_of(shared, connection) {
         // Any other reason before a hello would make that node count this one among its unauthenticated peers.
         Close::Gone.close(connection);
         return Err(LinkError::TooOld);
@@ -194,10 +197,10 @@ pub(crate) async fn exchange_hello(
         cluster: shared.cluster.clone(),
         node: shared.own.node.to_string(),
         epoch: shared.own.epoch.0,
-        advertise: shared.advertise().to_string(),
+        advertise: shared.advertised.address().to_string(),
         link,
         lane: lane as u8,
-        joined: shared.is_established(),
+        joined: shared.members.is_established(),
         program_version: shared.program_version.clone(),
     };
     control_stream::write(&mut send, &hello).await?;

@@ -21,7 +21,7 @@ use super::find::{Found, find_copies, request};
 use super::follow::{FollowError, next_epoch, read_groups, receive_from_all};
 use super::kept::{KeepError, Kept};
 use crate::blocking::blocking;
-use crate::linking::control_stream::{self, ControlError};
+use crate::network::control_stream::{self, ControlError};
 use crate::shared::Shared;
 
 /// Time limit for a node to answer whether it has more. Until all nodes have answered, the ends of earlier epochs are
@@ -144,7 +144,7 @@ impl Comparison {
 /// Replaces damaged parts of this node's files, whenever a reader has met some. Never returns.
 pub(super) async fn mend(shared: &Arc<Shared>, instance: Instance, log: &FeedLog) {
     log.begin_mending();
-    let mut members = shared.members.subscribe();
+    let mut members = shared.members.watch_zone();
     loop {
         let file = tokio::select! {
             file = log.damaged() => file,

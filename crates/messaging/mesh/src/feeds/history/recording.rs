@@ -21,8 +21,8 @@ use tokio::time::{Instant, Interval, timeout};
 use super::NodeHistory;
 use super::serving::{LIMITS, additions, fillings};
 use super::trends::TRENDS;
-use crate::linking::questions::{NoAnswer, Raw};
-use crate::mesh::Mesh;
+use crate::questions::{NoAnswer, Raw};
+use crate::shared::Mesh;
 
 /// An addition ends once it has this many bytes.
 const ADDITION_BYTES: u64 = 256 * 1024;
@@ -389,7 +389,7 @@ fn candidates(mesh: &Mesh, instance: Instance) -> Vec<Candidate> {
         .map(|session| session.peer.node.clone())
         .collect();
     able.sort_unstable();
-    let mut members = shared.members.borrow().clone();
+    let mut members = shared.members.in_zone().clone();
     members.retain(|member| {
         able.binary_search(&member.node).is_ok()
             && member.state != MemberState::Down
