@@ -276,7 +276,7 @@ export class Bellwether extends Emitter {
     if (!isRoutine) this.#updateSoon();
   }
 
-  /** Whether nothing depends on the end of a call: no other call, no earlier line, and no raised patience. */
+  /** Whether nothing depends on the end of a call: no unsent call, no other line, and no raised patience. */
   #isSteady() {
     return !this.#unsent.size && this.#lines.size === 1 && this.#line?.patience === 1;
   }
