@@ -100,14 +100,19 @@ pub(crate) async fn read_feed<T: Send + 'static>(
     instance: Option<Instance>,
     read: impl FnOnce(&Broker) -> T + Send + 'static,
 ) -> T {
+    if !feed_may_block(broker, instance) {
+        return read(broker);
+    }
+    let broker = broker.clone();
+    on_thread(move || read(&broker)).await
+}
+
+/// Whether [`read_feed`] takes another thread. In a simulation, it never does.
+pub(crate) fn feed_may_block(broker: &Broker, instance: Option<Instance>) -> bool {
     let store = instance.and_then(|instance| broker.store(instance));
     let may_read_spool = instance.is_some_and(|instance| broker.spools_may_block(instance));
     let has_none = |metrics: StoreFigures| metrics.bytes == 0 && metrics.copied_bytes == 0;
     // The nodes of a new mesh ask each other for alerts all at once, when nothing is stored yet.
     let may_read_store = store.is_some_and(|store| store.may_block() && !has_none(store.metrics()));
-    if !broker.history_may_block() && !may_read_store && !may_read_spool {
-        return read(broker);
-    }
-    let broker = broker.clone();
-    on_thread(move || read(&broker)).await
+    broker.history_may_block() || may_read_store || may_read_spool
 }

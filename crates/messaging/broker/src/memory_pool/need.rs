@@ -28,6 +28,8 @@ const RESERVE_PARTS: usize = PARTS / 2;
 const LEAST_LARGE_PARTS: usize = PARTS / 8;
 /// The largest overdraft with which a reader passes a crowd. It leaves room for messages up to twice [`SMALL_BYTES`].
 const MOST_PASSING_PARTS: usize = PARTS - 3;
+/// The overdraft of a [scan](ReaderKind::Scan). A crowd of scans holds its memory for long, so readers must be able to pass it.
+const SCAN_PARTS: usize = MOST_PASSING_PARTS - 2;
 /// A replay learns the size of a message only by reading it. So replays leave this much of the reserve, and at most a quarter of a
 /// small pool, for what the last of them has read.
 const REPLAY_HEADROOM_BYTES: usize = 1024 * 1024;
@@ -88,6 +90,8 @@ pub enum ReaderKind {
     Follower,
     /// It gets earlier messages of a subscription.
     Replay,
+    /// It is a replay that looks for its next messages. That takes as long as the node needs to read them, whatever the client does.
+    Scan,
 }
 
 /// What memory is asked for.
@@ -147,6 +151,14 @@ impl Need {
     /// This need, for a reader of this kind.
     #[must_use]
     pub fn by(self, kind: ReaderKind) -> Self {
+        if kind == ReaderKind::Scan {
+            return Self {
+                overdraft: self.overdraft.min(SCAN_PARTS),
+                is_replay: true,
+                kind: Some(kind),
+                ..self
+            };
+        }
         Self {
             // Further down, nothing comes near the end of the reserve, and replays wait in one order with all others.
             is_replay: kind == ReaderKind::Replay && self.overdraft > RESERVE_PARTS,
@@ -162,14 +174,15 @@ impl Need {
 
     /// This need while a crowd waits. Only its kind and the time of its arrival tell a new client from a crowd of new sleepers with
     /// messages of its size. So it goes one part beyond the crowd's overdraft if it has come apart. If the crowd is of another kind, it
-    /// goes two parts, since a few more sleepers may take the first.
+    /// goes two parts, since a few more sleepers may take the first. A scan passes even a crowd with small messages, since its own may be smaller.
     pub(super) fn beside(self, crowd: Self) -> Self {
         let further = match self.kind.zip(crowd.kind) {
             Some((own, other)) if own != other => 2,
             Some(_) if self.is_apart => 1,
             _ => return self,
         };
-        let passing = (crowd.overdraft + further).min(MOST_PASSING_PARTS);
+        let most = if self.is_scan() { PARTS } else { MOST_PASSING_PARTS };
+        let passing = (crowd.overdraft + further).min(most);
         let overdraft = self.overdraft.max(passing);
         Self { overdraft, ..self }
     }
@@ -196,9 +209,13 @@ impl Need {
     }
 
     /// Whether the last to ask is served first. A client that falls asleep in the reserve holds its place for seconds, so a crowd of
-    /// them would keep each later client waiting for minutes. Small messages and reads are soon over, and go in order.
+    /// them would keep each later client waiting for minutes. Small messages, reads and scans wait for no client, and go in order.
     pub(super) fn serves_newest_first(self) -> bool {
-        (RESERVE_PARTS..PARTS - 1).contains(&self.overdraft)
+        (RESERVE_PARTS..PARTS - 1).contains(&self.overdraft) && !self.is_scan()
+    }
+
+    fn is_scan(self) -> bool {
+        self.kind == Some(ReaderKind::Scan)
     }
 
     fn ceiling(self, size: usize, overdraft: usize) -> usize {

@@ -132,6 +132,47 @@ async fn a_crowd_holds_up_no_reader_of_another_kind() {
     }
 }
 
+/// Asks for the memory with which a replay looks for its next messages.
+fn scan(pool: &Arc<MemoryPool>) -> Pin<Box<impl Future<Output = Reservation>>> {
+    let need = Need::of(0, false, Pace::default()).by(ReaderKind::Scan);
+    Box::pin(pool.reserve_for(384 * 1024, need))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_of_scans_holds_up_no_message_and_is_served_in_order() {
+    let pool = pool_of(25 * MIB);
+    let mut held = Vec::new();
+    let mut waiting = Vec::new();
+    for _ in 0..2_000 {
+        let mut scanning = scan(&pool);
+        match poll(&mut scanning) {
+            Poll::Ready(reserved) => held.push(reserved),
+            Poll::Pending => waiting.push(scanning),
+        }
+    }
+    for kind in [ReaderKind::Subscriber, ReaderKind::Request, ReaderKind::Replay] {
+        for bytes in [20_000, 200_000, LARGE_BYTES] {
+            assert!(poll(&mut ask(&pool, bytes, kind)).is_ready(), "{bytes} for {kind:?}");
+        }
+    }
+    held.pop();
+    assert!(poll(&mut waiting[1]).is_pending());
+    assert!(poll(&mut waiting[0]).is_ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_passes_sleepers_with_messages_of_any_size() {
+    for bytes in [20_000, 50_000, 200_000] {
+        for kind in [ReaderKind::Request, ReaderKind::Replay] {
+            let pool = pool_of(25 * MIB);
+            let mut sleepers = Vec::from_iter((0..4_000).map(|_| ask(&pool, bytes, kind)));
+            let polled = Vec::from_iter(sleepers.iter_mut().map(poll));
+            assert!(polled[3_000].is_pending());
+            assert!(poll(&mut scan(&pool)).is_ready(), "{bytes} for {kind:?}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn readers_that_come_apart_pass_a_crowd_of_their_own_kind_and_further_bursts_do_not() {
     let pool = pool_of(25 * MIB);

@@ -7,6 +7,7 @@ mod one_message;
 mod reading;
 mod received;
 mod request;
+mod search_turns;
 
 use std::collections::VecDeque;
 use std::fmt;

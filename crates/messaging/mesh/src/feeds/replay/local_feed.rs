@@ -9,7 +9,8 @@ use bellwether_protocol::replay::ReplayCursor;
 use tokio::time::sleep;
 
 use super::Part;
-use crate::blocking::{READ_AGAIN_AFTER, read_feed, search_feed};
+use super::search_turns::{Turn, in_turn};
+use crate::blocking::{READ_AGAIN_AFTER, feed_may_block, read_feed, search_feed};
 
 /// The messages of a part may keep this many times their own size in memory.
 const KEPT_PER_BYTE: usize = 4;
@@ -30,7 +31,19 @@ impl LocalFeed {
         instance: Instance,
         search: impl Fn(&Broker, &dyn Fn() -> bool) -> io::Result<Option<ReplayCursor>> + Clone + Send + 'static,
     ) -> Option<Box<Self>> {
-        let cursor = search_feed(broker, Some(instance), search).await?;
+        let cursor = match feed_may_block(broker, Some(instance)) {
+            true => {
+                let begin = move |turn: Turn| {
+                    let search = search.clone();
+                    search_feed(broker, Some(instance), move |broker, is_awaited| {
+                        let _kept_by_the_thread = &turn;
+                        search(broker, is_awaited)
+                    })
+                };
+                Box::pin(in_turn(begin)).await?
+            }
+            false => search_feed(broker, Some(instance), search).await?,
+        };
         Some(Box::new(Self {
             broker: broker.clone(),
             instance,

@@ -53,7 +53,11 @@ impl<'a> ReplayMemory<'a> {
     /// The need for a message in each pool. That of a user cannot be overdrawn.
     fn needs(&self, bytes: usize) -> impl Iterator<Item = Need> + use<> {
         let is_user = self.broker.user().is_some();
-        let in_node = Need::of(bytes, is_user, self.pace).by(ReaderKind::Replay);
+        let kind = match bytes > SMALL_BYTES {
+            true => ReaderKind::Replay,
+            false => ReaderKind::Scan,
+        };
+        let in_node = Need::of(bytes, is_user, self.pace).by(kind);
         (is_user.then_some(Need::STRICT).into_iter()).chain([in_node])
     }
 
