@@ -438,7 +438,8 @@ impl Moment<'_> {
 
     /// The first message of the next page for which the reader has no memory.
     fn first_too_large(&self, read: &ReadStream, found: &Found) -> Option<Unloaded> {
-        let mut rows = found.rows.iter().take(read.max_loaded.map_or(0, |_| read.max));
+        read.max_loaded?;
+        let mut rows = found.rows.iter().take(read.max);
         rows.find_map(|row| self.too_large(read, row.number, row.bytes as usize))
     }
 
@@ -775,8 +776,9 @@ impl Moment<'_> {
             }
             gaps.insert(next, part.through);
             page.through = part.through.min(last);
-            // A reader of single messages is short of memory. The next part would be loaded only to find its next message there.
-            if read.max == 1 && !page.messages.is_empty() && read.patterns.is_empty() {
+            // Without patterns, the next part would be loaded only to find a message for which the page has no room.
+            let is_full = page.messages.len() >= read.max.max(1) || bytes >= PAGE_BYTES;
+            if is_full && read.patterns.is_empty() {
                 break;
             }
         }
