@@ -14,7 +14,6 @@ use bellwether_message::views::member_list::{MemberList, WatchedMember};
 use bellwether_message::views::roster::LifeState;
 use rand::seq::IteratorRandom;
 use tokio::sync::watch;
-use tokio::time::Interval;
 use tokio_util::sync::CancellationToken;
 
 pub use self::newest::Newest;
@@ -44,15 +43,8 @@ impl MemberLists {
     }
 }
 
-pub(crate) fn interval(node: &Node, period: Duration) -> Interval {
-    match node.mesh() {
-        Some(mesh) => mesh.interval(period),
-        None => tokio::time::interval(period),
-    }
-}
-
 async fn follow(node: Node, sender: watch::Sender<Option<Arc<MemberList>>>) {
-    let mut ticks = interval(&node, LIST_EVERY);
+    let mut ticks = node.internals().interval(LIST_EVERY);
     let mut trust = Trust::default();
     while !sender.is_closed() {
         ticks.tick().await;

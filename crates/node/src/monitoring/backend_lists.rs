@@ -9,7 +9,7 @@ use bellwether_reporting::rules::backends::BackendFacts;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::messaging::member_lists::{MemberLists, Newest, OnDemand, interval};
+use crate::messaging::member_lists::{MemberLists, Newest, OnDemand};
 use crate::node::Node;
 
 /// Interval at which the profiles and silences are looked at.
@@ -33,7 +33,7 @@ impl BackendLists {
 }
 
 async fn follow(node: Node, mut lists: Newest<MemberList>, sender: watch::Sender<Option<Arc<BackendList>>>) {
-    let mut ticks = interval(&node, LOOK_EVERY);
+    let mut ticks = node.internals().interval(LOOK_EVERY);
     let mut follower = BackendFollower::default();
     let mut cut_off_at = Duration::ZERO;
     // What the last list was made from.
