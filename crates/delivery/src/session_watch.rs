@@ -20,7 +20,8 @@ const MAX_WAIT: Duration = Duration::from_hours(24);
 /// Wakes all clients when blocked names, the clock or the listener's own `version` have changed, so that idle clients need no
 /// timers. Never returns.
 pub async fn announce_changes<V: PartialEq>(node: &Node, access: &Access, version: impl Fn() -> V) {
-    let (team, mut ticks) = (node.internals().team(), node.internals().interval(CHECK_PERIOD));
+    let team = node.internals().team();
+    let mut ticks = node.internals().interval(CHECK_PERIOD);
     let versions = || (team.version(), version());
     // Timers stand still while the host is suspended, so that counts as a jump, too.
     let offset_ms = || Timestamp::now().as_millis() - node.uptime().as_millis() as i64;

@@ -61,7 +61,9 @@ impl Errors {
 
 /// Returns the last lines when the pipe is closed, or soon after the job has `ended`.
 async fn pass_on(mut pipe: ChildStderr, ended: CancellationToken) -> Vec<String> {
-    let (mut stderr, mut buffer, mut kept) = (tokio::io::stderr(), Vec::with_capacity(READ_BYTES), Vec::new());
+    let mut stderr = tokio::io::stderr();
+    let mut buffer = Vec::with_capacity(READ_BYTES);
+    let mut kept = Vec::new();
     let mut overdue = pin!(async {
         ended.cancelled().await;
         sleep(LINGER).await;

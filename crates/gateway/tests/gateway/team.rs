@@ -157,7 +157,8 @@ async fn each_role_may_do_its_work_and_no_more() {
 #[tokio::test]
 async fn only_a_client_that_may_look_learns_where_the_team_signs_in() {
     let (server, _) = team_server(Policy::open()).await;
-    let (team, url) = (server.node.internals().team(), "https://a.example:7443");
+    let team = server.node.internals().team();
+    let url = "https://a.example:7443";
     let announcing = tokio::spawn(async move { team.announce(url.to_owned()).await });
     until("the URL is known", || !server.node.internals().team().urls().is_empty()).await;
     for (grant, urls) in [(Role::Viewer.grant(), json!([url])), (Grant::default(), json!([]))] {

@@ -215,7 +215,9 @@ async fn of_the_tokens_of_one_second_only_the_earlier_end_whichever_clock_is_ahe
                 maker.make_user_token(request, id, now).unwrap().0
             })
         };
-        let (before, team, user) = (make(), ending.internals().team(), format!("user:{name}"));
+        let before = make();
+        let team = ending.internals().team();
+        let user = format!("user:{name}");
         patiently("both nodes", async || {
             team.end_tokens("anonymous", &user).await.unwrap().missing.is_empty()
         })
