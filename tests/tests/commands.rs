@@ -3,6 +3,7 @@
 // With the attribute, clippy treats the shared code of the tests as test code.
 #[cfg(test)]
 mod commands {
+    mod generated;
     mod links;
     mod markdown;
     mod pages;

@@ -40,5 +40,5 @@ pub use self::view::EndpointView;
 
 /// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../../manual/watching/alerts.md")]
+#[doc = include_str!("../../manual/reference/webhooks.md")]
 struct Readme;

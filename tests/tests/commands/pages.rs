@@ -8,12 +8,21 @@ use bellwether_tests::Lab;
 
 use super::reader::Reader;
 
+/// These pages start their own nodes, or are generated.
+const WITH_OWN_TESTS: [&str; 5] = [
+    "tutorial.md",
+    "publishing.md",
+    "authentication.md",
+    "watch.md",
+    "settings.md",
+];
+
 #[tokio::test]
 async fn the_examples_of_all_pages_work() {
     let lab = Lab::default();
     let nodes = lab.three().await;
-    let has_own_nodes = |page: &PathBuf| page.ends_with("tutorial.md") || page.ends_with("watch.md");
-    let pages = RefCell::new(pages().into_iter().filter(|page| !has_own_nodes(page)));
+    let has_own_test = |page: &PathBuf| WITH_OWN_TESTS.iter().any(|name| page.ends_with(name));
+    let pages = RefCell::new(pages().into_iter().filter(|page| !has_own_test(page)));
     let next_page = || pages.borrow_mut().next();
     // One reader at each node, since some commands take seconds, such as `top`.
     let read = async |node| {
@@ -31,6 +40,16 @@ async fn the_examples_of_all_pages_work() {
     assert!(ran > 0 && parsed > 0);
     let wrong: Vec<String> = readers.into_iter().flat_map(|reader| reader.wrong).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn a_page_whose_programs_use_nats_says_how_to_start_nodes_that_serve_it() {
+    for page in pages() {
+        let text = std::fs::read_to_string(&page).unwrap();
+        let uses_nats = text.contains(".jetstream()") || text.contains("nats.connect(");
+        let starts_nodes = text.contains("bellwether start --nats ") || text.contains("tutorial.md#three-nodes");
+        assert!(starts_nodes || !uses_nats, "{}", page.display());
+    }
 }
 
 /// Returns the paths of all pages.

@@ -319,7 +319,7 @@ impl<'a> Reader<'a> {
     /// Replaces addresses, files and placeholders of the pages by those of this test.
     fn localise(&self, text: &str) -> String {
         let (node, folder) = (self.url.clone(), self.folder.display());
-        let replacements: [(&str, &str); 14] = [
+        let replacements: [(&str, &str); 16] = [
             ("http://127.0.0.1:7480", &node),
             (" /var/", &format!(" {folder}/var/")),
             ("/etc/bellwether/", &format!("{folder}/etc/bellwether/")),
@@ -333,6 +333,8 @@ impl<'a> Reader<'a> {
             ("OLD-ID", "7d793037a0760186"),
             ("INSTANCE", "alerts"),
             (" NODE", " b"),
+            ("=HOST", "=b"),
+            (" ZONE", " west"),
             (" SIZE", " 1GiB"),
             (" NUMBER", " 7"),
             (" AGE", " 30d"),

@@ -389,7 +389,7 @@ table! {
     ZonesApart = "zones_apart": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Zones, Level::Warning, "subscriptions, searches and work groups in one of them lack the other")
         .remedy("problems-without-an-alert",
-            "let UDP into one of the two, or make them one zone; `bellwether forget --zone` removes a zone that is gone");
+            "let UDP into one of the two, or make them one zone; `bellwether forget --zone ZONE` removes a zone that is gone");
     /// Members of a mesh with zones have no zone.
     ZoneNotSet = "zone_not_set": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Zones, Level::Warning,

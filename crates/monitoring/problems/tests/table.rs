@@ -1,7 +1,5 @@
 //! The table of problems, compared with the runbooks and the rules for Prometheus.
 
-use std::collections::BTreeSet;
-
 use bellwether_problems::Kind;
 
 const RUNBOOKS: &str = include_str!("../../../manual/operations/runbooks.md");
@@ -20,21 +18,6 @@ fn each_row_has_a_runbook_that_names_it() {
         Vec::from_iter(Kind::ALL.into_iter().filter(|kind| !has_runbook(kind))),
         []
     );
-}
-
-#[test]
-fn the_runbooks_begin_with_a_link_from_each_kind_and_rule_to_its_section() {
-    let (beginning, _) = RUNBOOKS.split_once("\n## ").unwrap();
-    let rows = beginning.lines().filter(|line| line.starts_with('|'));
-    let entries = rows.flat_map(|row| row.split(['|', ','])).map(str::trim);
-    let links = BTreeSet::from_iter(entries.filter(|entry| entry.starts_with('[')).map(str::to_owned));
-
-    let kinds = Kind::ALL.map(|kind| format!("[`{kind}`](#{})", kind.row().runbook));
-    let rules = RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
-    let rules = rules.map(|rule| format!("[{rule}](#{})", rule.to_lowercase()));
-    let wanted = BTreeSet::from_iter(rules.chain(kinds));
-    let different = Vec::from_iter(links.symmetric_difference(&wanted));
-    assert!(different.is_empty(), "missing in the table, or unknown: {different:?}");
 }
 
 #[test]

@@ -12,7 +12,10 @@ use tokio::process::{Child, Command};
 
 use crate::live_pages::block;
 
-const PAGE: &str = include_str!("../../../../crates/manual/members.md");
+const PAGE: &str = concat!(
+    include_str!("../../../../crates/manual/members.md"),
+    include_str!("../../../../crates/manual/reference/members.md"),
+);
 const WEB: &str = "[tags]\nrole = 'web'";
 
 /// A real nginx as the page sets it up for an upstream. It also plays the shops of web1 and web2, which fail while `NAME.down` exists.
