@@ -160,7 +160,10 @@ impl TimeProvider for FixedTime {
     }
 }
 
-/// Prefers AES-128, which is faster than AES-256, and as strong as the keys of X25519 and Ed25519 that it depends on.
+/// Prefers AES-128, which is faster than AES-256, and as strong as the Ed25519 keys that it depends on.
+///
+/// The key exchange is P-384. A server takes the strongest group that it is offered, whatever their order, so a client that began with
+/// another group would need a second round trip.
 #[expect(
     deprecated,
     reason = "ring has no post-quantum key exchange, but builds with any C compiler: see DECISIONS"
