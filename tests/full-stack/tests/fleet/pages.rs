@@ -359,6 +359,21 @@ async fn a_lane_is_dialed_until_it_is_open_although_its_only_user_has_given_up()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lane_opens_on_a_line_that_has_become_slow_since_its_link_came_up() {
+    const QUESTION: Subject<bool, bool> = Subject::new("test", Lane::Bulk).within(Duration::from_secs(20));
+    let fleet = Fleet::of(&[""; 2]).await;
+    // In steps, so that the link stays up. In the end, a handshake takes longer than a dial nearby may.
+    for _ in 0..6 {
+        let further = Impairment::Distant { delay_ms: 100 };
+        (fleet.net).impose(Condition::both_ways(Hosts::of([1]), Hosts::of([2]), further));
+        sleep(20 * SECOND).await;
+    }
+    let mesh = |host| fleet.node(host).internals().mesh().unwrap();
+    mesh(2).answer(&QUESTION, |asked| async move { Some(asked) });
+    assert!(mesh(1).ask(&QUESTION, fleet.node(2).id(), &true).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lane_that_fails_briefly_or_to_an_ephemeral_host_pages_nobody() {
     for (is_ephemeral, lasts) in [(false, 6 * SECOND), (true, SIX_MINUTES)] {
         let (mut fleet, mut pager) = (Fleet::plan(&[""; 3]), Pager::default());

@@ -162,9 +162,14 @@ impl Link {
         matches!(self.lock().failure, Some(DialFailure::NoAnswer | DialFailure::Busy))
     }
 
-    /// Measurements of the path to the peer.
+    /// Measurements of the path to the peer. While the link is up, the round trip is the present one: a line may have become slower.
     pub(crate) fn distance(&self) -> Distance {
-        self.lock().distance
+        let (session, distance) = {
+            let state = self.lock();
+            (state.session.upgrade(), state.distance)
+        };
+        let round_trip = session.map_or(distance.round_trip, |session| session.round_trip());
+        Distance { round_trip, ..distance }
     }
 
     pub(super) fn reaches(&self, node: &NodeId) -> bool {
