@@ -25,7 +25,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixT
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::time_provider::TimeProvider;
-use rustls::{CipherSuite, RootCertStore, version::TLS13};
+use rustls::{CipherSuite, NamedGroup, RootCertStore, version::TLS13};
 
 use self::certificate::{Authority, certificate_chain, name_of};
 pub(crate) use self::certificate::{
@@ -101,7 +101,7 @@ impl Identity {
         Ok(Self {
             server: Arc::new(QuicServerConfig::try_from(server).map_err(|_| IdentityError::NoKey)?),
             tunnel_server: Arc::new(tunnel_server),
-            client: client_config(&provider, server_verifier.clone(), leaf, &key)?,
+            client: client_config(&Arc::new(provider_of_dialer()), server_verifier.clone(), leaf, &key)?,
             server_verifier,
             trusted,
             cid_key: u64::from_le_bytes(*cid_key),
@@ -161,9 +161,6 @@ impl TimeProvider for FixedTime {
 }
 
 /// Prefers AES-128, which is faster than AES-256, and as strong as the Ed25519 keys that it depends on.
-///
-/// The key exchange is P-384. A server takes the strongest group that it is offered, whatever their order, so a client that began with
-/// another group would need a second round trip.
 #[expect(
     deprecated,
     reason = "ring has no post-quantum key exchange, but builds with any C compiler: see DECISIONS"
@@ -172,6 +169,14 @@ fn provider() -> CryptoProvider {
     let mut provider = rustls::crypto::ring::default_provider();
     let suites = &mut provider.cipher_suites;
     suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider
+}
+
+/// A dialer offers only X25519, which is as strong as these keys, too. A server takes the strongest group that it is offered, whatever
+/// their order, and P-384 takes many times as long.
+fn provider_of_dialer() -> CryptoProvider {
+    let mut provider = provider();
+    provider.kx_groups.retain(|group| group.name() == NamedGroup::X25519);
     provider
 }
 
