@@ -2,6 +2,7 @@
 
 pub(crate) mod advertised;
 pub(crate) mod close;
+mod coalescing;
 pub(crate) mod control_stream;
 pub(crate) mod endpoint;
 pub(crate) mod host;

@@ -16,6 +16,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use self::interfaces::{interfaces, temporary_addresses};
 pub use self::tcp::{TcpConnection, TcpPort};
+use crate::network::coalescing::CoalescingSocket;
 use crate::network::probe::is_closed;
 use crate::network::tokio_socket::TokioSocket;
 
@@ -94,7 +95,8 @@ impl SocketFactory for UdpSockets {
             socket.set_only_v6(false)?;
         }
         socket.bind(&bind.into())?;
-        Ok(Arc::new(TokioSocket::new(UdpSocket::from(socket))?))
+        let socket = Arc::new(TokioSocket::new(UdpSocket::from(socket))?);
+        Ok(Arc::new(CoalescingSocket::new(socket)))
     }
 
     fn is_closed(&self, address: SocketAddr) -> BoxFuture<'static, bool> {

@@ -17,7 +17,7 @@ use crate::network::probe;
 use crate::network::unauthenticated::UnauthenticatedPeers;
 
 /// Maximum number of bytes that the kernel takes at once, with space for the headers of IP and UDP.
-const MAX_SEND: usize = 65_500;
+pub(super) const MAX_SEND: usize = 65_500;
 /// Minimum time between two warnings about datagrams that cannot be sent.
 const WARN_EVERY: Duration = Duration::from_secs(3600);
 
