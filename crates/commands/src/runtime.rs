@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use anyhow::Context;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
@@ -23,7 +23,7 @@ pub(crate) fn block_on<T>(command: impl Future<Output = Result<T, Failure>>) -> 
 
 /// Creates a runtime that runs everything on the thread that drives it.
 pub(crate) fn current_thread() -> Result<Runtime, Failure> {
-    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = bellwether_delivery::runtime();
     Ok(runtime.context("cannot start the asynchronous runtime")?)
 }
 

@@ -21,7 +21,7 @@ use tokio_rustls::server::TlsStream;
 use crate::output::MAX_PARTS;
 use crate::place::{NARROW_BYTES, Place};
 use crate::socket_ends::SocketEnds;
-use crate::threads::MovingStream;
+use crate::threads::{MovingStream, conversation};
 
 /// The size of a write that does not count.
 const FREE_BYTES: usize = 2 * NARROW_BYTES;
@@ -160,6 +160,7 @@ impl ClientStream {
             (self.io()).poll_write_vectored(context, &fitting[..parts.len().min(MAX_PARTS)])
         };
         let written = ready!(written)?;
+        conversation::on_written();
         self.unsent += written;
         self.place.on_written(written, self.unsent.min(MAX_UNSENT_BYTES));
         Poll::Ready(Ok(written))
@@ -205,7 +206,9 @@ impl AsyncRead for ClientStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.io().poll_read(context, buffer)
+        let read = ready!(self.io().poll_read(context, buffer));
+        conversation::on_read();
+        Poll::Ready(read)
     }
 }
 

@@ -107,7 +107,7 @@ pub use self::ready_set::ReadySet;
 pub use self::redefining::{Selecting, may_define};
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::{SessionWatch, announce_changes};
-pub use self::threads::{may_join_node, serve_on_threads};
+pub use self::threads::{may_join_node, runtime, serve_on_threads};
 pub use self::together::Alike;
 pub use self::transport::{Arrival, Transport};
 pub use self::turn::Turn;

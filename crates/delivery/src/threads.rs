@@ -5,8 +5,10 @@
 //! to the thread of the node, which sends and receives for it: that saves a wake-up each way. Its future moves
 //! as a whole between two polls, so its operations keep their order.
 
+pub(crate) mod conversation;
 mod moving_stream;
 mod placement;
+mod spinning;
 mod wake_queue;
 
 use std::cell::{Cell, RefCell};
@@ -20,13 +22,15 @@ use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 
 use bellwether_lock::Mutex;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Handle, Runtime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::conversation::Conversation;
 pub(crate) use self::moving_stream::MovingStream;
 use self::placement::{Load, Place, Usage};
+pub use self::spinning::runtime;
 use self::wake_queue::WakeQueue;
 use crate::turn::IS_USED_UP;
 
@@ -78,6 +82,7 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
     let mut next = Some(Client {
         serving,
         usage: Usage::new(Instant::now(), is_spread, may_join_node),
+        conversation: Conversation::default(),
         place: Place::First,
         threads: threads.clone(),
     });
@@ -140,7 +145,7 @@ impl Threads {
         };
         let thread = thread::Builder::new().name("clients".to_owned()).spawn(serve)?;
         // Created after the thread: if that cannot start, a runtime would be dropped inside a task, which panics.
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = self::runtime()?;
         let (queue, clients) = (WakeQueue::new(runtime.handle().clone()), Arc::new(()));
         // The thread waits for it.
         let _ = started.send(runtime);
@@ -156,6 +161,7 @@ impl Threads {
 struct Client {
     serving: Pin<Box<dyn Future<Output = ()> + Send>>,
     usage: Usage,
+    conversation: Conversation,
     /// Where its next poll belongs.
     place: Place,
     threads: Arc<Threads>,
@@ -175,6 +181,8 @@ impl Client {
             }
             self.usage.may_join_node |= MAY_JOIN_NODE.get();
             let poll = began..Instant::now();
+            let converses = self.conversation.on_poll() && self.place != Place::Further && !IS_USED_UP.get();
+            spinning::on_poll(poll.clone(), converses);
             let place = match self
                 .usage
                 .on_poll(poll, IS_USED_UP.get(), &mut self.threads.load.lock())
@@ -202,7 +210,7 @@ mod tests {
     use crate::turn::Turn;
 
     fn runtime() -> Runtime {
-        Builder::new_current_thread().enable_all().build().unwrap()
+        super::runtime().unwrap()
     }
 
     /// Runs listeners whose clients stay away from the thread of the node.
