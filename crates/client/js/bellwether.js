@@ -9,6 +9,9 @@ const MAX_CALLS = 256;
 const CREDIT = 256;
 /** Feeds whose last message a subscription remembers, to drop duplicates. Beyond it, the feed that was idle longest is forgotten. */
 const MAX_FEEDS = 4096;
+/** The frames and the length of a list. A node takes 256 frames in 64 KiB, and each unit of a text has up to three bytes. */
+const LIST_FRAMES = 256;
+const LIST_LENGTH = 20_000;
 /** A dead line is noticed after one to two times this. */
 const PING_MS = 15_000;
 /** The wait for a pong after the browser has hinted that the line may be dead. */
@@ -615,6 +618,8 @@ class Line {
   /** @type {(outcome: 'greeted' | 'closed' | 'silent') => void} */ #settle = () => {};
   /** @type {Promise<'greeted' | 'closed' | 'silent'>} */ opening = new Promise((resolve) => (this.#settle = resolve));
   #socket;
+  /** Frames that are about to be sent. @type {string[]} */ #list = [];
+  #listLength = 0;
   #timer;
   /** @type {ReturnType<typeof setTimeout> | undefined} */ #probeTimer;
   #onClose;
@@ -631,11 +636,16 @@ class Line {
       if (this.isClosed) return;
       unanswered = 0;
       this.endProbe();
-      const frame = JSON.parse(data);
-      this.hello ??= frame;
-      this.#settle('greeted');
-      if (frame.op === 'subscribed') frame.cut_off ||= !frame.joined;
-      onFrame(frame);
+      const parsed = JSON.parse(data);
+      if (!this.hello) {
+        this.hello = parsed;
+        this.#settle('greeted');
+      }
+      for (const frame of Array.isArray(parsed) ? parsed : [parsed]) {
+        if (frame.op === 'subscribed') frame.cut_off ||= !frame.joined;
+        // A handler may have closed the line.
+        if (!this.isClosed) onFrame(frame);
+      }
     };
     // Counts ticks, not time: a tab in the background gets few ticks, and its line is not dead for that.
     this.#timer = setInterval(() => (unanswered++ < this.patience ? this.send({ op: 'ping' }) : this.close('silent')), pingMs);
@@ -651,9 +661,24 @@ class Line {
     this.#probeTimer = undefined;
   }
 
-  /** @param {Frame | string} frame */
+  /** The frames of one moment go in one list, since a WebSocket message costs more than its content. @param {Frame | string} frame */
   send(frame) {
-    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(typeof frame === 'string' ? frame : JSON.stringify(frame));
+    const text = typeof frame === 'string' ? frame : JSON.stringify(frame);
+    if (this.#list.length >= LIST_FRAMES || this.#listLength + text.length > LIST_LENGTH) this.#sendList();
+    if (!this.hello?.takes_lists || text.length > LIST_LENGTH) return this.#write(text);
+    if (this.#list.push(text) === 1) Promise.resolve().then(() => this.#sendList());
+    this.#listLength += text.length;
+  }
+
+  #sendList() {
+    if (this.#list.length) this.#write(`[${this.#list.join(',')}]`);
+    this.#list = [];
+    this.#listLength = 0;
+  }
+
+  /** @param {string} text */
+  #write(text) {
+    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(text);
   }
 
   /** Does not wait for the closing handshake, which a dead line never ends. @param {'closed' | 'silent'} outcome */
@@ -663,6 +688,7 @@ class Line {
     if (outcome === 'silent') this.patience *= 4;
     clearInterval(this.#timer);
     this.endProbe();
+    this.#sendList();
     this.#socket.close();
     this.#settle(outcome);
     this.due.abort();

@@ -17,7 +17,7 @@ globalThis.WebSocket = class extends installed('ws') {
   received = [];
   constructor(...options) {
     super(...options);
-    sockets.push(this.on('message', (text) => this.received.push(JSON.parse(text))));
+    sockets.push(this.on('message', (text) => this.received.push(...[JSON.parse(text)].flat())));
   }
   send(text) {
     if (intercept) intercept(text, (text) => super.send(text), this);
@@ -71,6 +71,18 @@ const stories = {
     assert.equal(many.got.message.length, 600);
     // Vue would wrap such an object in a Proxy.
     for (const object of [ann, many]) assert.notEqual(Object.prototype.toString.call(object), '[object Object]');
+  },
+
+  async 'the calls of one moment go in lists that the node takes, in order'() {
+    const backend = connectBackend();
+    const followed = await follow(backend, 'listed');
+    const sent = [];
+    intercept = (text, send) => sent.push(text) && send(text);
+    // Each of these letters has three bytes. One payload is too long for any list.
+    const payloads = Array.from({ length: 250 }, (_, number) => `${number} ${'€'.repeat(number === 100 ? 30_000 : 300)}`);
+    await Promise.all(payloads.map((payload) => followed.publish(payload)));
+    await until(() => assert.deepEqual(followed.payloads(), payloads));
+    assert.ok(sent.length < 12, `${sent.length} messages`);
   },
 
   async 'a call that cannot succeed says why'() {
@@ -248,7 +260,7 @@ const stories = {
     // The login changes without `disconnect`, while a message waits for its answer.
     intercept = () => {};
     const unanswered = fails(desk.publish('by bob'), 'unknown_outcome');
-    await Promise.resolve();
+    await new Promise(setImmediate);
     [name, intercept] = ['carl', undefined];
     await follow(page, 'needs_a_new_token');
     await unanswered;

@@ -2,6 +2,7 @@
 //! (`reference/http.md`) lists the frames and the close codes.
 //!
 //! - The sub-protocol `bellwether.v1` is selected if the client offers it, and also used if the client offers none.
+//! - A WebSocket message may be a [list](lists) of frames.
 //! - When the credit of a subscription is used up, messages wait in its bounded buffer, whose overflow is reported as a
 //!   gap. Only `deliver` costs credit.
 //! - Messages are published in the order of their frames; one that waits for capacity delays the frames after it.
@@ -14,6 +15,7 @@
 
 mod client_frame;
 mod lanes;
+mod lists;
 mod message_frame;
 mod protocol;
 mod read_ahead;
@@ -45,7 +47,8 @@ list_routes! {
     /// `publish` and `ping`; the node sends `hello`, `subscribed`, `deliver`, `gap`, `epoch_ended`, `live`,
     /// `unsubscribed`, `ended`, `published`, `error` and `pong`. To work on a group, the client sends `work`,
     /// `capacity`, `done`, `retry`, `working` and `give_up`; the node sends `started`, `job` and `answered`. After
-    /// `watch_members`, the node sends `members`, and after `watch_backends`, `backends`.
+    /// `watch_members`, the node sends `members`, and after `watch_backends`, `backends`. The client may send up to 256 frames
+    /// as a JSON list; from then on, the node may send lists, too.
     /// 101 - the connection is now a WebSocket
     GET "/v1/socket" socket = socket, is staying for_users, errors BadUpgrade;
 }

@@ -27,7 +27,7 @@ async fn one_socket_publishes_and_receives() {
     assert_eq!(
         socket.hello,
         json!({"op": "hello", "node": "a", "epoch": server.node.epoch(), "max_frame_bytes": socket.hello["max_frame_bytes"],
-               "max_subscriptions": 1024, "takes_first": true})
+               "max_subscriptions": 1024, "takes_first": true, "takes_lists": true})
     );
     socket
         .subscribe(&json!({"op": "subscribe", "id": "s", "patterns": ["events/orders:*", "alerts/*"]}))
@@ -124,6 +124,84 @@ async fn publishes_that_wait_do_not_hold_up_the_credit_of_their_socket() {
             socket.send_frame(&json!({"op": "credit", "id": "s", "n": 1})).await;
         }
     }
+}
+
+/// The frames of the node's next messages, until there are this many. Also returns the size of the longest list.
+async fn listed_frames(socket: &mut Socket, count: usize) -> (Vec<Value>, usize) {
+    let mut frames = Vec::new();
+    let mut longest = 0;
+    while frames.len() < count {
+        match socket.next().await {
+            Value::Array(list) => {
+                longest = longest.max(json!(list).to_string().len());
+                frames.extend(list);
+            }
+            frame => frames.push(frame),
+        }
+    }
+    (frames, longest)
+}
+
+#[tokio::test]
+async fn a_list_of_frames_is_carried_out_in_order_and_answered_in_lists() {
+    let server = TestServer::start().await;
+    let mut plain = Socket::subscribed(server.addr, "events/t").await;
+    let mut socket = Socket::subscribed(server.addr, "events/t").await;
+    // One payload is too large for a list of the node.
+    let payloads =
+        Vec::from_iter((0..255).map(|number| number.to_string().repeat(if number == 9 { 20_000 } else { 1 })));
+    let publish = |text| json!({"op": "publish", "instance": "events", "topic": "t", "text": text});
+    let mut list = Vec::from_iter(payloads.iter().map(publish));
+    list.insert(100, json!({"op": "unknown", "ref": "r"}));
+    socket.send_frame(&json!(list)).await;
+
+    let (frames, longest) = listed_frames(&mut socket, 2 * payloads.len() + 1).await;
+    let with_op = |op: &str| Vec::from_iter(frames.iter().filter(|frame| frame["op"] == op));
+    let delivered = Vec::from_iter(with_op("deliver").iter().map(|frame| &frame["message"]["payload"]));
+    assert_eq!(json!(delivered), json!(payloads));
+    with_op("error")[0].assert_has(json!({"ref": "r", "reason": "bad_frame"}));
+    assert!((1_000..=16 * 1024).contains(&longest), "{longest}");
+    expect_payloads(&mut plain, "s", 0..9).await;
+}
+
+#[tokio::test]
+async fn no_frame_of_an_invalid_list_is_carried_out() {
+    let server = TestServer::start().await;
+    let mut socket = Socket::connect(server.addr).await;
+    let ping = json!({"op": "ping"});
+    let long = json!({"op": "publish", "instance": "events", "topic": "t", "text": "x".repeat(64 * 1024)});
+    let lists = [
+        json!([]),
+        json!([ping, 7]),
+        json!([[ping]]),
+        json!(vec![&ping; 257]),
+        json!([ping, long]),
+    ];
+    for text in lists.iter().map(Value::to_string).chain([format!("[{ping},")]) {
+        socket.stream.send(Message::text(text)).await;
+        let refusal = socket.next().await;
+        refusal.assert_has(json!({"op": "error", "reason": "bad_frame"}));
+        assert!(refusal["error"].as_str().unwrap().contains("1 to 256"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn credit_in_a_list_passes_the_publishes_that_wait_before_it() {
+    const COUNT: usize = 1_000;
+    let server = TestServer::configured(|config| config.instances[Instance::Events.index()].queue_messages = 256).await;
+    let mut socket = Socket::connect(server.addr).await;
+    let frame = json!({"op": "subscribe", "id": "s", "patterns": ["events/t"], "credit": 0});
+    socket.subscribe(&frame).await;
+    let publish =
+        |number| json!({"op": "publish", "instance": "events", "topic": "t", "payload": number, "wait": true});
+    let mut frames = Vec::from_iter((0..COUNT).map(publish));
+    frames.push(json!({"op": "credit", "id": "s", "n": COUNT}));
+    for list in frames.chunks(201) {
+        socket.send_frame(&json!(list)).await;
+    }
+    let (frames, _) = listed_frames(&mut socket, 2 * COUNT).await;
+    let delivered = frames.iter().filter_map(|frame| frame["message"]["payload"].as_u64());
+    assert!(delivered.eq(0..COUNT as u64));
 }
 
 #[tokio::test]

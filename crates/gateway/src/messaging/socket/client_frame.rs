@@ -6,6 +6,7 @@ use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::lists::{MAX_BYTES, MAX_FRAMES};
 use crate::durable::job_answer::{ANSWERS, AnswerFields, JobAnswer};
 use crate::http::body::{parse_beside, parse_flat, parse_json};
 use crate::messaging::message_line::MessageLine;
@@ -342,7 +343,10 @@ impl RequestId {
 /// Requires an object: serde would also accept a list, as the fields in order.
 fn parse_head(frame: &[u8]) -> Result<Head, Refusal> {
     if frame.trim_ascii_start().first() != Some(&b'{') {
-        let words = "a frame is a JSON object such as {\"op\":\"ping\"}";
+        let words = format!(
+            "a frame is a JSON object such as {{\"op\":\"ping\"}}; a list has 1 to {MAX_FRAMES} of them, in up to {} KiB",
+            MAX_BYTES / 1024
+        );
         return Err(Refusal::new(Reason::BadFrame, words));
     }
     parse_flat(frame).map_err(of_frame)

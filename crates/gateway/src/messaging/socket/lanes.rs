@@ -14,11 +14,12 @@ use bellwether::{Node, Reservation};
 use bellwether_access::Session;
 use bellwether_delivery::{
     Alike, Assurance, ClientSocket, Message, Outcome, PendingPublishes, Publication, PublishOptions, Refusal, Turn,
-    WebSocket, check_destination,
+    check_destination,
 };
 use bellwether_message::socket::{Answer, Malformed, Run, RunOptions, blank_draft, write_answer};
 use tokio::time::{Sleep, sleep};
 
+use super::lists::ListSocket;
 use super::server_frame::ServerFrame;
 use crate::messaging::publication::parse_reply_to;
 
@@ -132,7 +133,7 @@ impl Lanes {
     /// A frame is malformed. Its runs before that point may be published.
     pub(super) fn poll(
         &mut self,
-        socket: &mut ClientSocket<WebSocket>,
+        socket: &mut ClientSocket<ListSocket>,
         context: &mut Context<'_>,
     ) -> Result<(), Malformed> {
         let mut answers = Vec::new();
@@ -296,7 +297,7 @@ impl Lane {
         &mut self,
         node: &Node,
         answers: &mut Vec<u8>,
-        socket: &mut ClientSocket<WebSocket>,
+        socket: &mut ClientSocket<ListSocket>,
         context: &mut Context<'_>,
     ) -> bool {
         let mut has_answered = false;
@@ -353,7 +354,7 @@ impl RunPublisher {
     }
 }
 
-fn push_answers(answers: &mut Vec<u8>, socket: &mut ClientSocket<WebSocket>) {
+fn push_answers(answers: &mut Vec<u8>, socket: &mut ClientSocket<ListSocket>) {
     if !answers.is_empty() {
         socket.push(Message::Binary(std::mem::take(answers)));
     }

@@ -28,6 +28,8 @@ pub(crate) enum ServerFrame<'a> {
         max_subscriptions: usize,
         /// A publish may have the field `first`. A node that does not say so refuses it.
         takes_first: bool,
+        /// The client may send lists of frames.
+        takes_lists: bool,
     },
     Subscribed {
         id: &'a str,

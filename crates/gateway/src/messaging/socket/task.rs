@@ -18,6 +18,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::client_frame::RequestId;
 use super::lanes::Lanes;
+use super::lists::ListSocket;
 use super::message_frame::{FRAME_BYTES, MessageFrame};
 use super::protocol::{MAX_SUBSCRIPTIONS, ProtocolState};
 use super::read_ahead::ReadAhead;
@@ -40,7 +41,7 @@ const BINARY_PER_COUNT: usize = 8;
 /// Serves one socket until it is closed.
 pub(super) struct SocketTask {
     api: Api,
-    socket: ClientSocket<WebSocket>,
+    socket: ClientSocket<ListSocket>,
     watch: SessionWatch,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     protocol: ProtocolState,
@@ -78,9 +79,11 @@ impl SocketTask {
             max_frame_bytes: api.max_line_bytes(),
             max_subscriptions,
             takes_first: true,
+            takes_lists: true,
         };
         let hello = hello.text();
         let max_unread = session.limits().queued_bytes;
+        let socket = ListSocket::new(socket, api.node.internals().client_memory().input.clone());
         let mut this = Self {
             lanes: is_binary.then(|| Box::new(Lanes::new(&api.node, &session))),
             ending: None,
@@ -103,9 +106,7 @@ impl SocketTask {
 
     pub(super) async fn run(mut self) {
         poll_fn(|context| {
-            if self.lanes.is_some() {
-                may_join_node();
-            }
+            may_join_node();
             loop {
                 self.poll_events(context);
                 if self.socket.is_closing() || self.ending.is_some() {
