@@ -160,7 +160,9 @@ pub(crate) enum Colour {
 /// Escapes all characters of `text` that control a terminal or break a line, so that a published message cannot move
 /// the cursor.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
-    if text.chars().any(controls_terminal) {
+    // Bytes are checked several times as fast as characters.
+    let is_plain_ascii = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    if !is_plain_ascii && text.chars().any(controls_terminal) {
         let escape = |character: char| {
             let escaped = controls_terminal(character).then(|| character.escape_default());
             let plain = escaped.is_none().then_some(character);
@@ -186,7 +188,7 @@ pub(crate) fn names(nodes: &[NodeId]) -> String {
 /// Other text stays as it is.
 fn printable_json(bytes: &[u8]) -> Cow<'_, [u8]> {
     let is_raw = |character: char| character >= '\x7f' && controls_terminal(character);
-    let may_have_some = bytes.iter().any(|byte| *byte >= 0x7f);
+    let may_have_some = !bytes.is_ascii() || bytes.contains(&0x7f);
     let text = may_have_some.then(|| str::from_utf8(bytes).ok()).flatten();
     let is_json = |text: &&str| {
         let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();

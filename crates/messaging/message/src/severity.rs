@@ -39,12 +39,8 @@ impl Severity {
 
     /// The severity that a word means, in any case and with any blanks around it. `None` if the word is unknown.
     pub fn from_word(word: &str) -> Option<Self> {
-        let means = |severity: &Self| {
-            severity
-                .words()
-                .iter()
-                .any(|known| known.eq_ignore_ascii_case(word.trim()))
-        };
+        let word = word.trim();
+        let means = |severity: &Self| severity.words().iter().any(|known| known.eq_ignore_ascii_case(word));
         Self::ALL.into_iter().find(means)
     }
 }
