@@ -1,4 +1,4 @@
-"""What `bus.py` and `javascript.py` share: one program publishes at one server and subscribes at another, with our package or that of NATS.
+"""What the benchmarks of client packages share: one program publishes at one server and subscribes at another, with our package or that of NATS.
 
 The systems take turns, and a figure is the median of all passes.
 """
@@ -8,8 +8,8 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 
 from listeners import (
     NETWORKS,
@@ -24,6 +24,7 @@ from listeners import (
 
 # Time for the servers to find each other.
 START_SECONDS = 4
+NODE_JS = ["node", "--experimental-websocket", "--no-warnings"]
 
 
 def parse_options(name: str, description: str | None) -> argparse.Namespace:
@@ -38,6 +39,19 @@ def parse_options(name: str, description: str | None) -> argparse.Namespace:
 def rate(load: Sequence[str], address: str, row: Sequence[object], seconds: float) -> float:
     command = [*load, address.format(1), address.format(2), *map(str, row), str(seconds)]
     return float(subprocess.check_output(command, text=True, timeout=seconds + 60))
+
+
+@contextmanager
+def servers(program: str, nats: str) -> Iterator[None]:
+    """Runs three nodes, and three servers of NATS on these terms."""
+    secret = subprocess.check_output([program, "secret", "new"], text=True).strip()
+    with tempfile.TemporaryDirectory(prefix="bench-", dir=".") as folder, ExitStack() as stack:
+        write_equal_terms(folder)
+        for system in (OURS, nats):
+            for number in SERVERS:
+                stack.enter_context(running(server_command(system, number, program, folder), SECRET_KEY_BASE=secret))
+        time.sleep(START_SECONDS)
+        yield
 
 
 def compare(
@@ -55,14 +69,7 @@ def compare(
         at_nats: f"{NETWORKS[nats]}.{{}}:4222",
         f"{theirs}, nodes": f"{NETWORKS[OURS]}.{{}}:4222",
     }
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    secret = subprocess.check_output([options.program, "secret", "new"], text=True).strip()
-    with tempfile.TemporaryDirectory(prefix="bench-", dir=".") as folder, ExitStack() as stack:
-        write_equal_terms(folder)
-        for system in (OURS, nats):
-            for number in SERVERS:
-                stack.enter_context(running(server_command(system, number, options.program, folder), SECRET_KEY_BASE=secret))
-        time.sleep(START_SECONDS)
+    with servers(options.program, nats):
         print_header("per second", *addresses, f"{ours} ÷ NATS")
         for name, row in rows.items():
             rates: dict[str, list[float]] = {system: [] for system in addresses}

@@ -1,4 +1,4 @@
-"""Nodes on one machine, beside the last release: what it costs to join and to idle, a flood of logs, and an overload.
+"""Nodes on one machine: what it costs to join and to idle, a flood of logs, and an overload.
 
 Run by `scripts/bench crowd`, in a network namespace of its own, whose loopback device counts the bytes, with all headers.
 Only one mesh runs at a time. Each step has a time limit, so a mesh that does not form is a result, too.
@@ -23,6 +23,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from listeners import print_header, print_row
 from sites import processor_seconds
 
 # Seconds: until a mesh must have formed, until the work of joining is done, and for which idle nodes are measured.
@@ -148,16 +149,16 @@ def running(program: str, count: int, settings: str = "", has_nats: bool = False
                 process.wait()
 
 
-def join(name: str, program: str, count: int) -> Figures:
+def join(program: str, count: int) -> Figures:
     """Without `join_s` if the mesh has not formed."""
-    progress(f"{name}: {count} nodes start")
+    progress(f"{count} nodes start")
     began, before = time.monotonic(), sent_bytes()
     with running(program, count) as crowd:
         has_formed = crowd.wait_until("see all", crowd.sees_all)
         figures = {"join_s": time.monotonic() - began} if has_formed else {}
         figures |= {"join_cpu_s": crowd.cpu_s(), "join_mb": (sent_bytes() - before) / 1e6}
         if has_formed:
-            progress(f"{name}: all see all after {figures['join_s']:.0f} s, and now idle")
+            progress(f"all see all after {figures['join_s']:.0f} s, and now idle")
             time.sleep(SETTLE)
             began, before, cpu_s = time.monotonic(), sent_bytes(), crowd.cpu_s()
             time.sleep(IDLE)
@@ -165,7 +166,7 @@ def join(name: str, program: str, count: int) -> Figures:
             figures["idle_cpu_percent"] = 100 * (crowd.cpu_s() - cpu_s) / node_seconds
             figures["idle_kb_per_s"] = (sent_bytes() - before) / 1e3 / node_seconds
             figures |= {"resident_mib": crowd.resident_mib(), "alerts": len(alerts(0, "all") or [])}
-    print(json.dumps({"program": name, "nodes": count, **figures}), flush=True)
+    print(json.dumps({"nodes": count, **figures}), flush=True)
     return figures
 
 
@@ -228,28 +229,21 @@ def overload(program: str, count: int) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program")
-    parser.add_argument("earlier", help="the program of the last release")
-    parser.add_argument("--nodes", type=int, default=80, help="size of the meshes that are compared; 0 for none")
-    parser.add_argument("--most", type=int, default=120, help="size of a further mesh of this version; 0 for none")
+    parser.add_argument("--nodes", type=int, nargs="*", default=[80, 120], help="sizes of the meshes that join and idle")
     parser.add_argument("--starved", type=int, default=30, help="size of the mesh that is starved; 0 for none")
-    parser.add_argument("--floods", type=int, default=3, help="number of floods of logs for each program")
+    parser.add_argument("--floods", type=int, default=3, help="number of floods of logs")
     arguments = parser.parse_args()
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    program, nodes = str(Path(arguments.program).resolve()), arguments.nodes
-    release = subprocess.check_output([arguments.earlier, "--version"], text=True).split()[1]
-    ours = join("this version", program, nodes) if nodes else {}
-    theirs = join(release, arguments.earlier, nodes) if nodes else {}
-    most = join("this version", program, arguments.most) if arguments.most else {}
-    floods = [(flood(program), flood(arguments.earlier)) for _ in range(arguments.floods)]
+    program = str(Path(arguments.program).resolve())
+    meshes = [join(program, nodes) for nodes in arguments.nodes]
+    floods = [flood(program) for _ in range(arguments.floods)]
     starved = overload(program, arguments.starved) if arguments.starved else ""
-    print(f"\n| | {nodes} nodes | with {release} | ratio | {arguments.most} nodes |\n{'| --- ' * 5}|")
-    for name, words in FIGURES.items():
-        ratio = ours[name] / theirs[name] if name in ours and theirs.get(name) else None
-        first, second, third = (f"{figures[name]:.1f}" if name in figures else "–" for figures in (ours, theirs, most))
-        print(f"| {words} | {first} | {second} | {'' if ratio is None else f'{ratio:.2f}'} | {third} |")
+    if meshes:
+        print_header("", *(f"{nodes} nodes" for nodes in arguments.nodes))
+        for name, words in FIGURES.items():
+            print_row(words, *(f"{figures[name]:.1f}" if name in figures else "–" for figures in meshes))
     if floods:
-        new, old = map(statistics.median, zip(*floods))
-        print(f"| three nodes: a flood of logs, lines/s | {new:,.0f} | {old:,.0f} | {new / old:.2f} | |")
+        print_header("", "three nodes")
+        print_row("a flood of logs, lines/s", f"{statistics.median(floods):,.0f}")
     print(f"\n{starved}")
 
 

@@ -227,7 +227,6 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--streams", type=int, default=1_000)
     arguments = parser.parse_args()
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     ours = measure(str(Path(arguments.program).resolve()), arguments)
     print(json.dumps({"system": "bellwether", **ours}), flush=True)
     theirs = measure(None, arguments) if shutil.which("nats-server") else {}

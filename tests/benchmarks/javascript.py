@@ -3,7 +3,7 @@
 Run by `scripts/bench javascript`, in a network namespace of its own.
 """
 
-from client_packages import compare, parse_options
+from client_packages import NODE_JS, compare, parse_options
 from listeners import PLAIN
 
 # The way, the tasks, and the bytes of a message.
@@ -17,4 +17,4 @@ ROWS = {
 
 if __name__ == "__main__":
     options = parse_options("javascript", __doc__)
-    compare(options, ["node", "--experimental-websocket", "--no-warnings", options.load], ROWS, ("our client", "nats.js"), PLAIN)
+    compare(options, [*NODE_JS, options.load], ROWS, ("our client", "nats.js"), PLAIN)

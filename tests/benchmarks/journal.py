@@ -162,7 +162,8 @@ def shipping(host: Host, seconds: int) -> dict[str, float]:
     host.log_up_to(host.lines + 1)
     used = {name: (processor_seconds(pid) - before[name]) * 1e6 / lines for name, pid in pids.items()}
     figures = {f"shipping a line: in {name}, µs": value for name, value in used.items()}
-    return figures | {"shipping: the first three ÷ `journalctl`": sum(used.values()) / used["`journalctl`"] - 1}
+    of_journalctl = used["`journalctl`"]
+    return figures | {"shipping: ratio of the first three to `journalctl`": of_journalctl / (sum(used.values()) - of_journalctl)}
 
 
 def measure(host: Host, lines: int, growth: int) -> dict[str, float]:
@@ -187,12 +188,12 @@ def measure(host: Host, lines: int, growth: int) -> dict[str, float]:
         figures[f"{name}, ms"] = host.processor_ms([*host.client, "logs", *ours], count)
         figures[f"{name} with `journalctl`, ms"] = host.processor_ms([*host.journalctl, *theirs], count)
         if name in COMPARED:
-            figures[f"{name} ÷ `journalctl`"] = figures[f"{name}, ms"] / figures[f"{name} with `journalctl`, ms"]
+            figures[f"{name}: ratio to `journalctl`"] = figures[f"{name} with `journalctl`, ms"] / figures[f"{name}, ms"]
     if growth > 1:
         host.log_up_to(lines * growth)
         host.pack()
         for name, (ours, _, count) in list(searches().items())[:3]:
             figures[f"grown: {name}, ms"] = host.processor_ms([*host.client, "logs", *ours], count)
             if name != "a rare text":
-                figures[f"grown: {name} ÷ a rare text"] = figures[f"grown: {name}, ms"] / figures["grown: a rare text, ms"]
+                figures[f"grown: {name}, as a share of a rare text"] = figures[f"grown: {name}, ms"] / figures["grown: a rare text, ms"]
     return figures

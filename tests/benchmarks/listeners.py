@@ -13,7 +13,7 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -59,6 +59,7 @@ ROWS = {
     "16KiB": Row("stream", "orders.new", size=16384, other=2),
     "100-subscribers": Row("stream", "orders.new", clients=100, other=2),
     "request-1": Row("request", "time.now", other=2),
+    "request-same-node": Row("request", "time.now", other=1),
     "request-beside-flood": Row("request", "time.now", other=2, is_flooded=True),
     "request-64": Row("request", "time.now", clients=64, other=2),
     "stored-1": Row("request", "r1.a"),
@@ -127,17 +128,20 @@ def ask(host: str, subject: str, payload: str, seconds: float) -> bytes:
     raise ConnectionError(f"{host} has closed the connection")
 
 
-def create_stream(cluster: Cluster, replicas: int) -> None:
-    """Tries until the servers have found each other, and notes the stream's leader."""
-    config = json.dumps({"name": f"R{replicas}", "subjects": [f"r{replicas}.*"], "num_replicas": replicas})
+def create_stream_with(network: str, config: Mapping[str, object]) -> int:
+    """Tries until the servers have found each other, and returns the number of the stream's leader."""
     for _ in range(60):
         with suppress(OSError):
-            reply = ask(f"{cluster.network}.1", f"$JS.API.STREAM.CREATE.R{replicas}", config, 1)
+            reply = ask(f"{network}.1", f"$JS.API.STREAM.CREATE.{config['name']}", json.dumps({"num_replicas": 1, **config}), 1)
             if leader := re.search(rb'"leader":"n(\d)"', reply):
-                cluster.leaders[f"r{replicas}.a"] = int(leader[1])
-                return
+                return int(leader[1])
         time.sleep(0.5)
-    raise SystemExit(f"{cluster.network}.1 does not create a stream with {replicas} replicas")
+    raise SystemExit(f"{network}.1 does not create the stream {config}")
+
+
+def create_stream(cluster: Cluster, replicas: int) -> None:
+    config = {"name": f"R{replicas}", "subjects": [f"r{replicas}.*"], "num_replicas": replicas}
+    cluster.leaders[f"r{replicas}.a"] = create_stream_with(cluster.network, config)
 
 
 def sleeps(processes: list[int]) -> dict[Path, int]:
@@ -240,7 +244,6 @@ def main() -> None:
     parser.add_argument("--only", nargs="*", choices=ROWS, default=list(ROWS), metavar="ROW")
     parser.add_argument("--light", type=float, metavar="SECONDS", help="also measure the CPU when idle, and at 1,000 messages/s")
     options = parser.parse_args()
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     secret = subprocess.check_output([options.program, "secret", "new"], text=True).strip()
     with tempfile.TemporaryDirectory(prefix="bench-", dir=".") as folder, ExitStack() as stack:
         write_equal_terms(folder)

@@ -22,7 +22,6 @@ NODES = range(1, 6)
 RARE, RARITY = "connection reset by peer", 10_000
 # Lines per second that each node gets. History may leave out parts of a flood.
 RATE = 10_000
-# The highest ratios: of a search to grep, and of `-n 100` to its time with a tenth of the lines.
 USUAL = (
     "GET /api/orders/{} answered with status 200 in {} ms",
     "connection from 10.0.3.7 port {} closed after {} requests",
@@ -104,8 +103,8 @@ def on_five_nodes(options: argparse.Namespace) -> dict[str, float]:
             "the errors of a service, ms": [*logs, "--service=shop", "--severity=error"],
         }
         figures |= measure(searches, len(range(0, options.lines, RARITY)), options.passes)
-    figures["a rare text ÷ `grep`"] = figures["a rare text, ms"] / figures["a rare text with `grep`, ms"]
-    figures["the last 100: of all lines ÷ of a tenth"] = figures["the last 100 of all lines, ms"] / figures["the last 100 of a tenth of the lines, ms"]
+    figures["a rare text: ratio to `grep`"] = figures["a rare text with `grep`, ms"] / figures["a rare text, ms"]
+    figures["10 times the lines: times the wait for the last 100"] = figures["the last 100 of all lines, ms"] / figures["the last 100 of a tenth of the lines, ms"]
     return figures
 
 
@@ -134,7 +133,6 @@ def main() -> None:
     parser.add_argument("--passes", type=int, default=9)
     options = parser.parse_args()
     random.seed(1)
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     result = {"benchmark": "logs", "lines": options.lines, "journal_lines": options.journal_lines, "growth": options.growth, "cores": os.cpu_count()}
     for lines, what, part in (options.lines, "lines", on_five_nodes), (options.journal_lines, "lines of a journal", on_a_journal):
         if lines:

@@ -1,4 +1,4 @@
-"""The size of a week of trends, and the cost of reading it beside a search of logs; a flood of metrics beside the last release.
+"""The size of a week of trends, and the cost of reading it beside a search of logs; a flood of metrics.
 
 Run by `scripts/bench metrics`, in a network namespace of its own. The cost of a read is the processor time of the command and of
 all nodes together.
@@ -105,19 +105,18 @@ def flood(program: str, lines: Path) -> tuple[float, float]:
         began = time.perf_counter()
         subprocess.run(at(program, 1, "pub", "metrics", "performance", "--event=performance_metric", f"--lines={lines}"), capture_output=True, check=True)
         seconds = time.perf_counter() - began
-        # This makes the trends take the values, as the end of a minute does. The last release lacks the command.
+        # This makes the trends take the values, as the end of a minute does.
         listed = subprocess.run(at(program, 1, "metrics", "depth_1*"), capture_output=True, check=False)
-        if listed.returncode == 1:
+        if listed.returncode:
             raise RuntimeError(f"the flood has left no series: {listed.stderr.decode()}")
         return seconds, int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
 
 
 def floods(options: argparse.Namespace, folder: Path) -> Iterator[Row]:
     usual = write_metrics(folder / "lines", (divmod(nth % 200, 4) for nth in range(options.messages)))
-    passes = [(*flood(options.program, usual), flood(options.last_release, usual)[0]) for _ in range(options.passes)]
-    seconds, memory, released = map(statistics.median, zip(*passes))
+    passes = [flood(options.program, usual) for _ in range(options.passes)]
+    seconds, memory = map(statistics.median, zip(*passes))
     yield "a flood of 200 series, thousand messages a second", options.messages / seconds / 1000
-    yield "its rate, as a share of that of the last release", released / seconds
     for what, names in ("of one name", 1), ("each with a name of its own", options.labels):
         lines = write_metrics(folder / "lines", ((1 + nth % names, nth) for nth in range(options.labels)))
         yield f"{options.labels:,} labels, {what}: more memory than in that flood, MiB", flood(options.program, lines)[1] - memory
@@ -125,7 +124,7 @@ def floods(options: argparse.Namespace, folder: Path) -> Iterator[Row]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    for program in "program", "last_release", "writer":
+    for program in "program", "writer":
         parser.add_argument(program, type=os.path.abspath)
     parser.add_argument("--series", type=int, default=200, help="of each host, at least 4; 0 leaves the trends out")
     parser.add_argument("--growth", type=int, default=10, help="also measure this many times the series; 1 leaves that out")
@@ -135,7 +134,6 @@ def main() -> None:
     parser.add_argument("--passes", type=int, default=5)
     options = parser.parse_args()
     random.seed(1)
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     result = {"benchmark": "metrics", "cores": os.cpu_count()}
     print("| | median |\n| --- | ---: |")
     for part in [trends] * bool(options.series) + [floods] * bool(options.messages):

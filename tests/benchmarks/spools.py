@@ -169,11 +169,10 @@ def main() -> None:
     parser.add_argument("--starts", type=int, default=4, help="how often all nodes are replaced; equal processes differ in speed")
     parser.add_argument("--passes", type=int, default=8, choices=range(2, 31), metavar="2..30", help="passes after each start")
     options = parser.parse_args()
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     costs: dict[tuple[str, str], list[float]] = {}
     for _ in range(options.starts):
         measure(options.program, options.passes, costs)
-    print_header("the node has", *(title for way in WAYS for title in (f"{way}: CPU for each, µs", f"÷ {BASE}")))
+    print_header("the node has", *(title for way in WAYS for title in (f"{way}: CPU for each, µs", f"times that with {BASE}")))
     for name in ROWS:
         print_row(name, *(cell for way in WAYS for cell in cells(costs[name, way], costs[BASE, way])))
 

@@ -10,7 +10,6 @@ import os
 import resource
 import selectors
 import socket
-import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
@@ -235,12 +234,12 @@ def costs_of_topics(servers: Servers, count: int) -> list[float]:
 
 
 def print_costs(name: str, costs: dict[str, list[float]], compared: int) -> None:
-    """Prints a row for each system. Our first `compared` costs also have their ratio to the best peer."""
+    """Prints a row for each system. Our first `compared` costs also have their ratio to the best peer: above 1 we lead."""
     peers = [figures for system, figures in costs.items() if system != OURS]
     for system, figures in costs.items():
         cells = [f"{figure:,.1f}" for figure in figures]
         for column in range(compared if system == OURS and peers else 0):
-            cells[column] += f" = {figures[column] / min(peer[column] for peer in peers):.2f}×"
+            cells[column] += f" = {min(peer[column] for peer in peers) / figures[column]:.2f}×"
         print_row(name, system, *cells)
 
 
@@ -256,7 +255,6 @@ def main() -> None:
         raise SystemExit("Nchan is not installed; on Debian and Ubuntu: sudo apt-get install nginx libnginx-mod-nchan")
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     print_header("clients", "system", "a delivery, µs", "connect and subscribe, µs", "memory, KiB", "all idle, % of a core")
     for count, where in ((1, ""), (2, ", two servers")):
         for protocol, peers in PEERS.items():

@@ -83,11 +83,13 @@ impl Results {
         }
     }
 
-    /// The ratios of two systems, pass by pass; `None` unless both were measured.
+    /// The ratios of two systems, pass by pass, above 1 if `system` leads; `None` unless both were measured.
     fn ratio(&self, metric: Metric, system: System, beside: System) -> Option<Spread> {
         let values = |system| self.0.iter().find(|known| (known.0, known.1) == (metric, system));
         let passes = values(system)?.2.iter().zip(&values(beside)?.2);
-        Some(passes.map(|(value, beside)| value / beside).collect())
+        let is_rate = matches!(metric, Metric::Appends | Metric::Consumed);
+        let ratios = passes.map(|(value, beside)| if is_rate { value / beside } else { beside / value });
+        Some(ratios.collect())
     }
 
     pub(super) fn add_to_report(&self, report: &mut Report) {
@@ -123,11 +125,14 @@ mod tests {
         for (own, other) in [(10.0, 2.0), (30.0, 10.0), (20.0, 1.0)] {
             results.add(Metric::Appends, System::Home, own);
             results.add(Metric::Appends, System::Postgres, other);
+            results.add(Metric::Topic, System::Home, own);
+            results.add(Metric::Topic, System::Postgres, other);
         }
         let mut report = Report::new("streams", serde_json::Value::Null);
         results.add_to_report(&mut report);
         let text = report.to_string();
         assert!(text.contains("| PostgreSQL | 5.00 (3.00–20.00) |"), "{text}");
+        assert!(text.contains("| PostgreSQL | 0.20 (0.05–0.33) |"), "a time: {text}");
         assert!(!text.contains("JetStream"), "{text}");
     }
 }
