@@ -9,7 +9,7 @@ import os
 import statistics
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import count
@@ -117,7 +117,7 @@ class Bench:
         load = [f"{self.options.programs}/stored-load"] if language == "Rust" else [*NODE_JS, str(HERE / "stored.mjs")]
         return float(subprocess.check_output([*load, address.format(order.host), way, order.name, str(size), str(order.count)], timeout=120))
 
-    def by_function(self, ways: dict[str, Callable[[Order], None]], way: str, size: int) -> float:
+    def by_function(self, ways: Mapping[str, Callable[[Order], None]], way: str, size: int) -> float:
         order = self.order(OURS, way, size)
         if ways is by_commands.WAYS and way in by_commands.STARTING:
             order = replace(order, count=STARTS)

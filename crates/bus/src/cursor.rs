@@ -5,18 +5,18 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
-/// A resume token: the position of a subscription, to be stored and passed back unchanged.
+/// The position of a subscription, to be stored and passed back unchanged.
 ///
 /// Printable ASCII, some bytes for each node and instance. It covers everything up to and including the last
 /// item that the subscription has returned.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Cursor(Bytes);
 
-/// Longest resume token, in bytes. A token for ten instances on 256 nodes is shorter.
+/// Longest cursor, in bytes. One for ten instances on 256 nodes is shorter.
 const MAX_CURSOR_BYTES: usize = 256 * 1024;
 
 impl Cursor {
-    /// A resume token from a stream; `None` if it could not be sent back.
+    /// A cursor from a stream; `None` if it could not be sent back.
     #[doc(hidden)]
     pub fn new(token: Bytes) -> Option<Self> {
         let is_valid = !token.is_empty() && token.len() <= MAX_CURSOR_BYTES && token.iter().all(u8::is_ascii_graphic);
@@ -44,7 +44,7 @@ impl FromStr for Cursor {
     }
 }
 
-/// The text is not a resume token.
+/// The text is not a cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a resume token is one word of printable ASCII; pass it exactly as it was received")]
+#[error("a cursor is one word of printable ASCII; pass it exactly as it was received")]
 pub struct CursorError;

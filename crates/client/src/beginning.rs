@@ -42,7 +42,7 @@ impl fmt::Display for Beginning {
 impl FromStr for Beginning {
     type Err = BeginningError;
 
-    /// Parses `live`, `earliest`, `last:N`, `id:ID` (a message id or a resume token) or `time:RFC3339`.
+    /// Parses `live`, `earliest`, `last:N`, `id:ID` (a message id or a cursor) or `time:RFC3339`.
     fn from_str(text: &str) -> Result<Self, BeginningError> {
         match text.split_once(':') {
             None if text == "live" => Ok(Self::Live),
@@ -84,8 +84,8 @@ pub enum BeginningError {
         #[from]
         source: MessageIdError,
     },
-    /// `id:` is followed by an invalid resume token.
-    #[error("the resume token after `id:` is invalid")]
+    /// `id:` is followed by an invalid cursor.
+    #[error("the cursor after `id:` is invalid")]
     Cursor {
         /// Why it is invalid.
         #[from]

@@ -95,10 +95,10 @@ pub enum Continuation {
     /// that are no longer retained are reported as a gap.
     Resumed,
     /// At its beginning again. The connection was lost in the replay of the last messages, or of those since a time,
-    /// before the node had sent a resume token. Nothing is repeated. If the subscription began with the last messages,
+    /// before the node had sent a cursor. Nothing is repeated. If the subscription began with the last messages,
     /// some may be missing in between.
     Anew,
-    /// With messages published from now on, because the node has sent no resume token. Messages published in between
+    /// With messages published from now on, because the node has sent no cursor. Messages published in between
     /// are missing.
     Live,
 }

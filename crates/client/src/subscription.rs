@@ -27,7 +27,7 @@ use crate::event_stream::{EventStream, Loss};
 use crate::lasting_stream::{Change, LastingStream};
 use crate::query::Path;
 
-/// Header with the resume token of an earlier stream.
+/// Header with the cursor of an earlier stream.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 impl Client {
@@ -239,7 +239,7 @@ impl Subscription {
         None
     }
 
-    /// The resume token after the last item that was returned. A later subscription to the same patterns that begins at
+    /// The cursor after the last item that was returned. A later subscription to the same patterns that begins at
     /// [`Beginning::Cursor`] goes on from there, on this node or another one of the mesh.
     ///
     /// Store it once that item is processed. `None` until the node has sent one: it does so with the first item, but in
@@ -315,7 +315,7 @@ impl fmt::Debug for Subscription {
     }
 }
 
-/// Opens a stream at the resume token if there is one, and else at the beginning that was asked for.
+/// Opens a stream at the cursor if there is one, and else at the beginning that was asked for.
 async fn connect(subscribe: Subscribe, cursor: Option<Cursor>) -> Result<EventStream, CallError> {
     let mut query = Path::new("/v1/subscribe").query();
     query.add("format", "sse");
@@ -331,7 +331,7 @@ async fn connect(subscribe: Subscribe, cursor: Option<Cursor>) -> Result<EventSt
     }
     let is_replay_only = subscribe.is_replay_only && !matches!(subscribe.beginning, Beginning::Live);
     let given = match subscribe.beginning {
-        // A resume token may be too long for a query, and is sent in a header.
+        // A cursor may be too long for a query, and is sent in a header.
         Beginning::Cursor(cursor) => Some(cursor),
         Beginning::Live => None,
         beginning => {

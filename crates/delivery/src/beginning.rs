@@ -11,7 +11,7 @@ use bellwether_text::excerpt;
 /// Where a stream starts: `live`, `earliest`, `last:N`, `id:ID` or `time:RFC3339`. Applies to every instance of the
 /// stream.
 ///
-/// `ID` is a resume token (the `id:` of a server-sent event), and the stream continues after that event; or it is a
+/// `ID` is a cursor (the `id:` of a server-sent event), and the stream continues after that event; or it is a
 /// message id, and the stream continues after that message in its feed, and at its time in all others. `last:N` counts
 /// per instance, up to [`ReplayFrom::MAX_LAST`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Beginning {
     /// Starts after the event or message with this id.
     ///
     /// # Errors
-    /// `id` is neither a resume token nor a message id.
+    /// `id` is neither a cursor nor a message id.
     pub fn after(id: &str) -> Result<Self, BeginningError> {
         if id.contains('/') && !id.contains(CURSOR_SEPARATOR) {
             let id: MessageId = id.parse().map_err(BeginningError::MessageId)?;
@@ -99,8 +99,8 @@ pub enum BeginningError {
     /// `id:` is followed by an invalid message id (text with a `/`).
     #[error("the message id after `id:` is invalid")]
     MessageId(#[source] MessageIdError),
-    /// `id:` is followed by an invalid resume token.
-    #[error("the resume token after `id:` is invalid")]
+    /// `id:` is followed by an invalid cursor.
+    #[error("the cursor after `id:` is invalid")]
     Token(#[source] ResumeTokenError),
 }
 

@@ -20,7 +20,7 @@ const FOUND_WITHIN: Duration = Duration::from_secs(10);
 
 list_routes! {
     /// The lines of logs that show the cause of an alert
-    /// These are the lines that a page quotes, among those that the client may receive. The node need not know the alert any more.
+    /// These are the lines that a notification quotes, among those that the client may receive. The node need not know the alert any more.
     /// ?key! text (service_health_failure:shop) - the key of the alert
     /// ?host! text (web1) - the host at which it has failed
     /// ?at! time - when that host has got the alert

@@ -34,7 +34,7 @@ list_routes! {
     /// 200 Silence - it holds at all nodes but the `missing`
     POST "/v1/silences" add_silence = add, needs Silence, errors BadQuery UnknownType TooManySilences;
 
-    /// End a silence; what still fails pages
+    /// End a silence; what still fails is sent to on-call services
     /// {id} text<16> (9f86d081884c7d65) - id of the silence
     /// 200 Silence - it has ended, now or earlier
     DELETE "/v1/silences/{id}" end_silence = end, errors BadQuery UnknownSilence;

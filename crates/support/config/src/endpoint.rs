@@ -155,7 +155,7 @@ pub struct Endpoint {
     /// For mail: the addresses of the recipients. For Telegram: one chat.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub to: Vec<String>,
-    /// For an on-call service: whether its pages quote the logged error behind their alert. Default false.
+    /// For an on-call service: whether its notifications quote the logged error behind their alert. Default false.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quote_logs: bool,
 }
@@ -305,7 +305,7 @@ impl Endpoint {
     }
 
     /// Whether a webhook is sent a message with this topic, event tag and payload, if it matches the patterns. Messages
-    /// without a severity are sent. The receipts of pages count as `info`.
+    /// without a severity are sent. The receipts of notifications count as `info`.
     pub fn takes(&self, instance: Instance, topic: &str, event: &str, payload: &[u8]) -> bool {
         let Some(least) = self.least_severity else { return true };
         severity_of(instance, topic, event, payload)

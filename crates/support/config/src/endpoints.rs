@@ -69,7 +69,7 @@ layer! {
     /// For "email": the addresses of the recipients, up to 20. For "telegram": one chat, by its id. Required for both.
     to: Vec<String> = ["ops@example.com"] => to { texts: Texts::OrNumbers, };
 
-    /// For alerts: whether pages quote the logged error behind their alert, true or false.
+    /// For alerts: whether notifications quote the logged error behind their alert, true or false.
     quote_logs: bool = false => quote_logs {};
 }
 

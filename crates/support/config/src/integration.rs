@@ -136,15 +136,15 @@ tables! {
         /// 0: no such alerts.
         service_after_ms = 30000 => alerting.service_after { range: within(0, DAY_MS, "milliseconds"), };
 
-        /// Milliseconds for which the alert about a lost member must have been open before it pages, 0 to 3600000 (an
+        /// Milliseconds for which the alert about a lost member must have been open before it is sent, 0 to 3600000 (an
         /// hour). Shorter losses add up within two minutes, or within twice this time if that is longer.
         page_lost_after_ms = 15000 => alerting.page_lost_after { range: within(0, 3_600_000, "milliseconds"), };
 
-        /// Whether it pages if this node has stopped cleanly and is overdue, true or false. With false, as for a laptop, the
+        /// Whether a notification is sent if this node has stopped cleanly and is overdue, true or false. With false, as for a laptop, the
         /// other nodes only warn.
         page_when_stopped = true => alerting.page_when_stopped {};
 
-        /// A URL, as of Healthchecks or Uptime Kuma, that is called each minute while paging works, by one of the nodes that
+        /// A URL, as of Healthchecks or Uptime Kuma, that is called each minute while notifications work, by one of the nodes that
         /// have this URL and an on-call service. Empty: none.
         heartbeat_url = "" => heartbeat_url {};
 
@@ -238,7 +238,7 @@ pub struct IntegrationSettings {
     pub tags: BTreeMap<String, String>,
     /// The proxy for webhooks and on-call services. Default none.
     pub proxy: ProxySettings,
-    /// The URL that a node with an on-call service calls each minute while paging works. Default empty: none.
+    /// The URL that a node with an on-call service calls each minute while notifications work. Default empty: none.
     pub heartbeat_url: Secret,
 }
 

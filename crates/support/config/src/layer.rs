@@ -271,7 +271,7 @@ layer! {
     };
 
     /// URL at which people on other hosts reach this node, such as "https://web-1.example.com:7443", or "off". The
-    /// node listens at its port, with TLS, and serves only the holders of tokens there. Pages link to it.
+    /// node listens at its port, with TLS, and serves only the holders of tokens there. Notifications link to it.
     team_url: String = "off" => team_url {
         at_restart: true,
         unset: "off",

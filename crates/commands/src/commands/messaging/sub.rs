@@ -21,7 +21,7 @@ pub(crate) struct Sub {
     #[arg(required = true, num_args = 2.., value_names = ["INSTANCE", "PATTERN"])]
     patterns: Vec<String>,
     /// Where to start in the messages that the nodes retain: `live` (only new ones), `earliest`, `last:N`, `id:ID`
-    /// (after this message ID or resume token) or `time:RFC3339` [default: live]
+    /// (after this message ID or cursor) or `time:RFC3339` [default: live]
     #[arg(long, value_name = "FROM", value_parser = beginning, conflicts_with = "since")]
     from: Option<Beginning>,
     #[command(flatten)]

@@ -135,7 +135,7 @@ struct Set {
     /// Remove the services and tags that were set before
     #[arg(long)]
     reset_route: bool,
-    /// Whether pages quote the logged error behind their alert
+    /// Whether notifications quote the logged error behind their alert
     #[arg(long, value_name = "BOOL")]
     quote_logs: Option<bool>,
 }

@@ -36,7 +36,7 @@ enum Action {
     },
     /// Make a silence on all nodes, and print its ID
     Add(Box<Add>),
-    /// End a silence; what still fails pages
+    /// End a silence; what still fails is sent to on-call services
     End {
         /// ID of the silence
         #[arg(value_parser = NonEmptyStringValueParser::new())]

@@ -30,7 +30,9 @@ pub(super) fn print(token: &str, url: Option<TeamUrl>, node: &ConnectOptions) ->
         Ok(urls) => {
             let others = Vec::from_iter(urls.iter().filter(|other| **other != url).map(link));
             if !others.is_empty() {
-                print_stderr("note: a page may also lead to another host. To be signed in there, open its link, too:");
+                print_stderr(
+                    "note: a notification may also lead to another host. To be signed in there, open its link, too:",
+                );
                 print_stderr(others.join("\n"));
             }
         }
