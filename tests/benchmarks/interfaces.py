@@ -53,6 +53,8 @@ IN_ELIXIR = ("publish", "subscribe")
 # NATS does not confirm a publish, and has no search.
 WITHOUT_PEER = ("publish", "search")
 RARE_TEXT = "deadlock"
+# Seconds in which the nodes write, copy and pack the logs.
+PACKED_WITHIN = 5
 
 
 class Bench:
@@ -69,9 +71,12 @@ class Bench:
                 self.fill(self.create(system, f"past{size}"), f"events.past{size}.new", size, messages)
             bucket = {"name": "KV_settings", "subjects": ["$KV.settings.>"], "max_msgs_per_subject": 1, "allow_direct": True}
             self.leaders[system, "settings"] = f"{NETWORKS[system]}.{create_stream_with(NETWORKS[system], bucket)}"
-        lines = [f"order {number * 7919} is shipped".ljust(SMALL, ".") for number in range(COUNTS["search"][0] - 1)]
+
+    def publish_logs(self) -> None:
+        lines = [(f"order {number * 7919} is shipped; " * 20)[:SMALL] for number in range(COUNTS["search"][0] - 1)]
         logs = "\n".join([f"{RARE_TEXT} in the database", *lines])
         by_commands.run(self.order(OURS, "search", SMALL), "pub", "logging", "syslog:n1", "--lines=-", lines=logs)
+        time.sleep(PACKED_WITHIN)
 
     def create(self, system: str, name: str) -> str:
         leader = create_stream_with(NETWORKS[system], {"name": name, "subjects": [f"events.{name}.*"]})
@@ -157,6 +162,8 @@ def main() -> None:
         bench.prepare()
         print_header("per second", "bytes", "Rust", "JavaScript", "Elixir", "HTTP", "commands")
         for way in options.only:
+            if way == "search":
+                bench.publish_logs()
             for size, _ in zip((SMALL, LARGE), COUNTS[way]):
                 print_row(way, f"{size:,}", *bench.cells(way, size))
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use async_nats::jetstream::consumer::{PullConsumer, pull};
-use bellwether_client::{Beginning, Client, Delivery, Draft, Expect, Instance, Pattern, Topic};
+use bellwether_client::{Beginning, Client, Delivery, Draft, Expect, Instance, Pattern, Timestamp, Topic};
 use futures_util::StreamExt;
 
 /// Jobs that a worker may have without an answer.
@@ -86,7 +86,8 @@ async fn at_node(client: &Client, load: &Load) -> Result<()> {
 
 async fn search(client: &Client, text: &str) -> Result<()> {
     let logs = client.subscribe([(Instance::Logging, Pattern::new("*")?)]);
-    let search = logs.from(Beginning::Earliest).parameter("text", [text]);
+    let search = logs.from(Beginning::Time(Timestamp::from_millis(0)));
+    let search = search.parameter("text", [text]).parameter("until", ["now"]);
     let mut found = search.replay_only(true).open().await?;
     let mut lines = 0;
     loop {
