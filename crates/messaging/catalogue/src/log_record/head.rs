@@ -83,8 +83,9 @@ pub(super) fn level_in_first_words(line: &str) -> Option<Severity> {
                 let parts = word
                     .split(['[', ']', ':', '.', '|'])
                     .chain(of_celery.map(|(level, _)| level));
+                // A row of dots has hundreds of empty parts.
                 parts
-                    .filter(|part| part.bytes().all(|byte| byte.is_ascii_uppercase()))
+                    .filter(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_uppercase()))
                     .find_map(of_word)
             }
         };
