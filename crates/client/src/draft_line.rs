@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, HeadersView, Instance, NodeId, Topic};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -65,7 +65,7 @@ fn write(lines: &mut Vec<u8>, place: Option<(Instance, &Topic)>, draft: &Draft) 
     let (payload_base64, assumed) = match (json, text) {
         (Some(_), _) => (None, ContentType::Json),
         (_, Some(_)) => (None, ContentType::Text),
-        (None, None) => (Some(STANDARD.encode(&draft.payload)), ContentType::Bytes),
+        (None, None) => (Some(PAYLOAD_BASE64.encode(&draft.payload)), ContentType::Bytes),
     };
     let line = Line {
         instance: place.map(|(instance, _)| instance.name()),

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use bellwether_message::{ContentType, Headers, Instance, MessageId, NodeId, Timestamp, Topic};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -95,7 +95,7 @@ impl Message {
         let content_type = ContentType::from_name(&form.content_type);
         let payload = match (form.payload, form.payload_base64) {
             (_, Some(Text(base64))) => {
-                let decoded = STANDARD.decode(base64.as_bytes());
+                let decoded = PAYLOAD_BASE64.decode(base64.as_bytes());
                 decoded.map_err(serde_json::Error::custom)?.into()
             }
             (Some(string), None) if content_type.is_json_string() => text_of(string, &json)?,

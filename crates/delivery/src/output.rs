@@ -10,7 +10,6 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bellwether::messages::MessageJson;
 use bellwether::streams::Page;
 use bellwether::{Envelope, ReadRoom, Reservation};
@@ -18,6 +17,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::HeldOnce;
 use bellwether_message::cloud_event::CloudEvent;
 use bellwether_message::json::escape_line_ends;
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use bytes::{Buf, Bytes};
 use tokio::io::AsyncWrite;
 
@@ -363,7 +363,7 @@ pub fn write_cloud_event(envelope: &Envelope, out: &mut Vec<u8>) -> Inserted {
 
 /// Appends the payload of a message in base64, or returns that if it is large.
 pub fn write_base64(envelope: &Envelope, out: &mut Vec<u8>) -> Inserted {
-    let write = |out: &mut Vec<u8>| out.extend_from_slice(STANDARD.encode(envelope.payload()).as_bytes());
+    let write = |out: &mut Vec<u8>| out.extend_from_slice(PAYLOAD_BASE64.encode(envelope.payload()).as_bytes());
     if envelope.payload().len() < LARGE_BYTES {
         write(out);
         return None;

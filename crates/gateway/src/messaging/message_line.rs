@@ -6,11 +6,11 @@ use std::borrow::Cow;
 use std::num::NonZeroU16;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bellwether::event_types::NEWEST;
 use bellwether::messages::{ContentType, DEFAULT_EVENT};
 use bellwether::{Draft, Headers, Instance};
 use bellwether_delivery::{Publication, PublishOptions, Reason, Refusal, with_publish_options};
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -176,7 +176,7 @@ pub(crate) fn json_payload(is_json: bool, json: &str) -> Result<Vec<u8>, Refusal
 
 /// Decodes a base64 payload.
 pub(crate) fn base64(text: &str) -> Result<Vec<u8>, Refusal> {
-    STANDARD
+    PAYLOAD_BASE64
         .decode(text)
         .map_err(|err| Refusal::bad_field(format!("the base64 of the payload is wrong: {err}")))
 }

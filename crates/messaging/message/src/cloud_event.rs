@@ -1,13 +1,13 @@
 //! The CloudEvents 1.0 form of a message, in JSON.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::json::on_one_line;
+use crate::payload_base64::PAYLOAD_BASE64;
 use crate::{Envelope, HeadersView, MessageId, TRACEPARENT, TRACESTATE};
 
 /// Version of the specification.
@@ -148,10 +148,10 @@ impl Serialize for CloudEvent<'_> {
             Ok("") => {}
             Ok(text) if content_type.is_json() => match serde_json::from_str::<&RawValue>(&on_one_line(text)) {
                 Ok(json) => map.serialize_entry("data", json)?,
-                Err(_) => map.serialize_entry("data_base64", &STANDARD.encode(payload))?,
+                Err(_) => map.serialize_entry("data_base64", &PAYLOAD_BASE64.encode(payload))?,
             },
             Ok(text) if content_type.is_text() => map.serialize_entry("data", text)?,
-            _ => map.serialize_entry("data_base64", &STANDARD.encode(payload))?,
+            _ => map.serialize_entry("data_base64", &PAYLOAD_BASE64.encode(payload))?,
         }
         map.end()
     }

@@ -6,12 +6,12 @@ use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::value::RawValue;
 
 pub use self::writer::JsonWriter;
 use self::writer::{has_byte, needs_escapes};
+use crate::payload_base64::PAYLOAD_BASE64;
 use crate::{ContentType, Envelope};
 
 /// Space that is reserved for a message in addition to its payload. Most need no more.
@@ -215,7 +215,7 @@ impl Serialize for MessageJson<'_> {
             // It is valid, so this is always `Some`.
             Payload::Json(value) => map.serialize_entry("payload", &serde_json::from_str::<&RawValue>(&value).ok())?,
             Payload::Text(text) => map.serialize_entry("payload", text)?,
-            Payload::Bytes(bytes) => map.serialize_entry("payload_base64", &STANDARD.encode(bytes))?,
+            Payload::Bytes(bytes) => map.serialize_entry("payload_base64", &PAYLOAD_BASE64.encode(bytes))?,
         }
         map.end()
     }

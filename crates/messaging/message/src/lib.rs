@@ -56,6 +56,7 @@ pub mod copy;
 pub mod dead_letter;
 pub mod json;
 pub mod leb128;
+pub mod payload_base64;
 pub mod planted;
 #[doc(hidden)]
 pub mod socket;

@@ -1,9 +1,9 @@
 //! Writes JSON into a buffer.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
+use crate::payload_base64::PAYLOAD_BASE64;
 use crate::{Envelope, HeadersView};
 
 /// Appends JSON to a buffer, for everything that a node writes once per message. Keys and punctuation are copied as
@@ -56,7 +56,9 @@ impl JsonWriter<'_> {
         let start = self.0.len();
         self.0.resize(start + bytes.len().div_ceil(3) * 4, 0);
         let text = self.0.get_mut(start..).unwrap_or_default();
-        STANDARD.encode_slice(bytes, text).expect("4 characters hold 3 bytes");
+        PAYLOAD_BASE64
+            .encode_slice(bytes, text)
+            .expect("4 characters hold 3 bytes");
         self.raw("\"")
     }
 

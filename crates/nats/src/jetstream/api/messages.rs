@@ -1,8 +1,8 @@
 //! Requests for single messages, and the answers to their publishers.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bellwether::Envelope;
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use serde_json::{Map, Value, json};
 
 use super::{Call, read};
@@ -27,12 +27,12 @@ impl Call {
         let stream = self.stream()?;
         let (envelope, subject) = self.find(&stream, &request).await?;
         let mut message = json!({
-            "subject": subject, "seq": sequence_of(&envelope), "data": STANDARD.encode(envelope.payload()),
+            "subject": subject, "seq": sequence_of(&envelope), "data": PAYLOAD_BASE64.encode(envelope.payload()),
             "time": envelope.timestamp().to_string(),
         });
         let mut encoder = MessageEncoder::default();
         if let (Value::Object(message), Some(block)) = (&mut message, encoder.publisher_block(&envelope)) {
-            message.insert("hdrs".to_owned(), STANDARD.encode(block).into());
+            message.insert("hdrs".to_owned(), PAYLOAD_BASE64.encode(block).into());
         }
         Ok(json!({"message": message}))
     }
