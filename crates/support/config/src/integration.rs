@@ -140,12 +140,12 @@ tables! {
         /// hour). Shorter losses add up within two minutes, or within twice this time if that is longer.
         page_lost_after_ms = 15000 => alerting.page_lost_after { range: within(0, 3_600_000, "milliseconds"), };
 
-        /// Whether a notification is sent if this node has stopped cleanly and is overdue, true or false. With false, as for a laptop, the
-        /// other nodes only warn.
+        /// Whether a notification is sent if this node has stopped cleanly and is overdue, true or false. With false, as for
+        /// a laptop, the other nodes only warn.
         page_when_stopped = true => alerting.page_when_stopped {};
 
-        /// A URL, as of Healthchecks or Uptime Kuma, that is called each minute while notifications work, by one of the nodes that
-        /// have this URL and an on-call service. Empty: none.
+        /// A URL, as of Healthchecks or Uptime Kuma, that is called each minute while notifications work, by one of the
+        /// nodes that have this URL and an on-call service. Empty: none.
         heartbeat_url = "" => heartbeat_url {};
 
         /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1000000.

@@ -21,10 +21,11 @@ const FULL_BATCH: usize = 10;
 
 /// A socket that joins batches.
 #[derive(Debug)]
-pub(crate) struct CoalescingSocket(Arc<Shared>);
+pub(crate) struct CoalescingSocket(Arc<Sender>);
 
+/// What the socket shares with the task that sends the rest.
 #[derive(Debug)]
-struct Shared {
+struct Sender {
     socket: Arc<dyn AsyncUdpSocket>,
     held: Mutex<Held>,
 }
@@ -104,7 +105,7 @@ impl Held {
     }
 }
 
-impl Shared {
+impl Sender {
     /// Sends what is held once no more is added, and the socket has room.
     async fn send_rest(self: Arc<Self>) {
         let mut poller = self.socket.clone().create_io_poller();
@@ -130,7 +131,7 @@ impl Shared {
 impl CoalescingSocket {
     pub(crate) fn new(socket: Arc<dyn AsyncUdpSocket>) -> Self {
         let held = Mutex::default();
-        Self(Arc::new(Shared { socket, held }))
+        Self(Arc::new(Sender { socket, held }))
     }
 }
 
