@@ -144,7 +144,8 @@ async fn listed_frames(socket: &mut Socket, count: usize) -> (Vec<Value>, usize)
 
 #[tokio::test]
 async fn a_list_of_frames_is_carried_out_in_order_and_answered_in_lists() {
-    let server = TestServer::start().await;
+    let server =
+        TestServer::configured(|config| config.instances[Instance::Events.index()].max_payload_bytes = 100_000).await;
     let mut plain = Socket::subscribed(server.addr, "events/t").await;
     let mut socket = Socket::subscribed(server.addr, "events/t").await;
     // One payload is too large for a list of the node.
