@@ -82,7 +82,9 @@ const stories = {
     const payloads = Array.from({ length: 250 }, (_, number) => `${number} ${'€'.repeat(number === 100 ? 30_000 : 300)}`);
     await Promise.all(payloads.map((payload) => followed.publish(payload)));
     await until(() => assert.deepEqual(followed.payloads(), payloads));
-    assert.ok(sent.length < 12, `${sent.length} messages`);
+    const [hello] = sockets[0].received;
+    // The last release takes no lists.
+    assert.ok(hello.takes_lists ? sent.length < 12 : !sent.some((text) => text.startsWith('[')), `${sent.length} messages`);
   },
 
   async 'a call that cannot succeed says why'() {
