@@ -147,7 +147,13 @@ const stories = {
     const ann = connect('ann', ['both']);
     const both = await follow(ann, 'both');
     let resume;
-    intercept = (text, send) => (text.includes('"from":"id:') ? (resume = () => send(text)) : send(text));
+    intercept = (text, send) => {
+      for (const frame of [JSON.parse(text)].flat()) {
+        const sendAlone = () => send(JSON.stringify(frame));
+        if (frame.from?.startsWith('id:')) resume = sendAlone;
+        else sendAlone();
+      }
+    };
     await follow(ann, 'secret');
     await publish('both', 'during');
     await until(() => both.got.message.length > 0);
