@@ -3,7 +3,7 @@
 use std::slice;
 use std::task::{Context, Poll, ready};
 
-use bellwether_broker::{Delivery, GapCause};
+use bellwether_broker::{Delivery, GapCause, SubscribeError};
 use bellwether_bus::{Absences, Cursor, Error, Feed, Received, Wanted};
 use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription};
 use futures_util::future::BoxFuture;
@@ -39,10 +39,10 @@ impl Reader {
             reads_history: true,
             ..SubscribeOptions::default()
         };
-        let patterns = [wanted.pattern.clone()];
         let subscription = match wanted.at_once {
-            true => node.internals().subscribe_at_once(wanted.instance, patterns, None),
+            true => subscribe_at_once(node, &wanted),
             false => {
+                let patterns = [wanted.pattern.clone()];
                 (node.subscribe_with(wanted.instance, patterns, options).await).map(|(subscription, _)| subscription)
             }
         };
@@ -107,8 +107,7 @@ impl Reader {
 
     /// Returns the item that reports it.
     fn subscribe_again(&mut self) -> Error {
-        let patterns = [self.wanted.pattern.clone()];
-        match (self.node.internals()).subscribe_at_once(self.wanted.instance, patterns, None) {
+        match subscribe_at_once(&self.node, &self.wanted) {
             Ok(subscription) => {
                 self.position = position_of(&self.node, &subscription, &ReplayFrom::Live);
                 self.subscription = Some(subscription).filter(|_| self.drain.is_none());
@@ -150,6 +149,15 @@ impl Feed<Received> for Reader {
         let begin = || Drain::begin(&self.node, self.subscription.as_slice());
         self.drain.get_or_insert_with(begin);
     }
+}
+
+/// Subscribes without waiting for other nodes. What they publish before they learn of it is fetched from them: a request may reach
+/// its responder before the pattern for its reply does.
+fn subscribe_at_once(node: &Node, wanted: &Wanted) -> Result<Subscription, SubscribeError> {
+    let patterns = [wanted.pattern.clone()];
+    let subscription = node.internals().subscribe_at_once(wanted.instance, patterns, None)?;
+    drop(subscription.answering());
+    Ok(subscription)
 }
 
 fn position_of(node: &Node, subscription: &Subscription, from: &ReplayFrom) -> StreamPosition {
