@@ -482,7 +482,7 @@ impl Subscription {
                     Next::Ended => None,
                 },
                 State::Replaying(items) => match std::task::ready!(items.poll_recv(context)) {
-                    Some(Item::Delivery(delivery)) => {
+                    Some(Item::Delivery(delivery, _)) => {
                         // An end that was reported here must not be reported again before the next epoch.
                         if let Delivery::EpochEnded(ended) = &delivery {
                             self.extras.delivered.forget(&ended.source);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_broker::{Delivery, MemoryPool, Reservation, SMALL_BYTES};
 use bellwether_lock::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Part;
 use crate::network::endpoint::STREAM_WINDOW;
@@ -31,6 +31,8 @@ pub(super) struct Ahead {
 
 struct State {
     bytes: usize,
+    /// Size of the first part, while it is [offered](Ahead::until_offer_taken) and does not count.
+    offered: usize,
     /// In the pool of the node, and in that of the user if it is for one.
     reserved: Vec<Reservation>,
     /// Whether the reader waits for a part.
@@ -51,6 +53,7 @@ impl Ahead {
     pub(super) fn new<'a>(pools: impl Iterator<Item = &'a Arc<MemoryPool>>) -> Self {
         let state = State {
             bytes: 0,
+            offered: 0,
             reserved: Vec::from_iter(pools.map(|pool| pool.count(0))),
             is_awaited: false,
             pace: Pace::default(),
@@ -72,14 +75,19 @@ impl Ahead {
         next
     }
 
-    /// Counts a part if it may wait. The part that the reader waits for always may.
+    /// Counts a part if it may wait. If there is no room for the part that the reader waits for, it is offered.
     pub(super) fn try_add(&self, bytes: usize) -> bool {
         let mut state = self.state.lock();
-        let (is_first, all) = (state.bytes == 0, state.bytes + bytes);
-        let fits = all <= SMALL_BYTES
-            || is_first && state.is_awaited
+        let is_first = state.bytes == 0;
+        let all = state.bytes + bytes;
+        let has_room = all <= SMALL_BYTES
             || (is_first || all <= state.allowance())
                 && state.reserved.iter_mut().all(|reserved| reserved.try_grow_to(all));
+        let is_offered = !has_room && is_first && state.is_awaited;
+        if is_offered {
+            state.offered = bytes;
+        }
+        let fits = has_room || is_offered;
         let held = if fits { all } else { state.bytes };
         state.set(held);
         if fits {
@@ -87,6 +95,21 @@ impl Ahead {
             state.pace.lag = state.pace.lag.saturating_sub(earned);
         }
         fits
+    }
+
+    /// Call it before the turn goes on, or ends. Waits until the reader has taken a part that is offered.
+    ///
+    /// Such a part is still memory of its turn, as it was while it arrived, so the turns bound how many there are. The reader has
+    /// reserved room for it, or drops it at once. If the reader has turned to something else, the part waits, and counts.
+    pub(super) async fn until_offer_taken(&self) {
+        while self.state.lock().offered > 0 {
+            if timeout(PATIENCE, self.changed.notified()).await.is_err() {
+                let mut state = self.state.lock();
+                let bytes = state.bytes;
+                state.offered = 0;
+                state.set(bytes);
+            }
+        }
     }
 
     /// Counts a part without deliveries.
@@ -104,6 +127,7 @@ impl Ahead {
     pub(super) fn on_taken(&self, part: &Part) {
         let mut state = self.state.lock();
         let left = state.bytes.saturating_sub(part.bytes());
+        state.offered = 0;
         state.set(left);
         state.is_awaited = false;
         self.changed.notify_one();
@@ -169,7 +193,8 @@ impl State {
 
     fn set(&mut self, bytes: usize) {
         self.bytes = bytes;
-        self.reserved.iter_mut().for_each(|reserved| reserved.set(bytes));
+        let counted = bytes.saturating_sub(self.offered);
+        self.reserved.iter_mut().for_each(|reserved| reserved.set(counted));
     }
 }
 
@@ -177,5 +202,30 @@ impl Part {
     /// The memory that it takes.
     pub(super) fn bytes(&self) -> usize {
         PART_BYTES + self.deliveries.iter().map(Delivery::cost).sum::<usize>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bellwether_broker::ClientMemory;
+
+    use super::*;
+
+    const LARGE_BYTES: usize = 400_000;
+
+    #[tokio::test(start_paused = true)]
+    async fn at_a_full_pool_an_awaited_part_keeps_its_turn_and_counts_only_if_its_reader_does_not_come() {
+        let memory = ClientMemory::default();
+        memory.set_limit(20 * LARGE_BYTES);
+        let pool = &memory.output;
+        let _held = [(); 2].map(|()| pool.count(pool.size() / 2));
+        let ahead = Ahead::new([pool].into_iter());
+        assert!(!ahead.try_add(LARGE_BYTES));
+        ahead.on_awaited();
+        assert!(ahead.try_add(LARGE_BYTES));
+        assert!(timeout(PATIENCE / 2, ahead.until_offer_taken()).await.is_err());
+        assert_eq!(pool.used(), pool.size());
+        ahead.until_offer_taken().await;
+        assert_eq!(pool.used(), pool.size() + LARGE_BYTES);
     }
 }

@@ -9,7 +9,7 @@ use bellwether_protocol::replay::ReplayCursor;
 use tokio::time::sleep;
 
 use super::Part;
-use super::search_turns::{Turn, in_turn};
+use super::search_turns::{SearchTurn, in_turn};
 use crate::blocking::{READ_AGAIN_AFTER, feed_may_block, read_feed, search_feed};
 
 /// The messages of a part may keep this many times their own size in memory.
@@ -33,7 +33,7 @@ impl LocalFeed {
     ) -> Option<Box<Self>> {
         let cursor = match feed_may_block(broker, Some(instance)) {
             true => {
-                let begin = move |turn: Turn| {
+                let begin = move |turn: SearchTurn| {
                     let search = search.clone();
                     search_feed(broker, Some(instance), move |broker, is_awaited| {
                         let _kept_by_the_thread = &turn;

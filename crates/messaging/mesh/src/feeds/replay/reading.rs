@@ -252,7 +252,9 @@ impl Reading {
             part.seen = (has_advanced || is_last).then_some(seen);
             part.is_cut &= is_last && is_past;
             part.is_last = is_last;
-            if self.parts.try_send(Ok(part)).is_err() || is_last || is_end_of_copy {
+            let is_sent = self.parts.try_send(Ok(part)).is_ok();
+            self.ahead.until_offer_taken().await;
+            if !is_sent || is_last || is_end_of_copy {
                 break Ended::Finished {
                     is_last: !is_end_of_copy || is_last,
                 };

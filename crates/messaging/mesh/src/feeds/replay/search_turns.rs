@@ -15,26 +15,26 @@ const TURNS_PER_PROCESSOR: usize = 4;
 const SHORT: Duration = Duration::from_millis(100);
 
 /// All nodes of a process share its processors.
-static TURNS: LazyLock<Turns> = LazyLock::new(|| {
+static TURNS: LazyLock<SearchTurns> = LazyLock::new(|| {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    Turns::new(TURNS_PER_PROCESSOR * processors)
+    SearchTurns::new(TURNS_PER_PROCESSOR * processors)
 });
 
 /// The thread of a search keeps this until it ends. That may be well after the search was dropped.
-pub(super) type Turn = Arc<OwnedSemaphorePermit>;
+pub(super) type SearchTurn = Arc<OwnedSemaphorePermit>;
 
 /// Runs the search that `begin` returns. It may be dropped, and begun a second time.
-pub(super) async fn in_turn<F: Future>(begin: impl Fn(Turn) -> F) -> F::Output {
+pub(super) async fn in_turn<F: Future>(begin: impl Fn(SearchTurn) -> F) -> F::Output {
     TURNS.run(begin).await
 }
 
-struct Turns {
+struct SearchTurns {
     long: Arc<Semaphore>,
     /// While the long turns are taken, each search gets one of these. So a short search does not wait for the end of long ones.
     short: Arc<Semaphore>,
 }
 
-impl Turns {
+impl SearchTurns {
     fn new(count: usize) -> Self {
         Self {
             long: Arc::new(Semaphore::new(count)),
@@ -42,7 +42,7 @@ impl Turns {
         }
     }
 
-    async fn run<F: Future>(&self, begin: impl Fn(Turn) -> F) -> F::Output {
+    async fn run<F: Future>(&self, begin: impl Fn(SearchTurn) -> F) -> F::Output {
         tokio::select! {
             biased;
             turn = take(&self.long) => return begin(turn).await,
@@ -57,7 +57,7 @@ impl Turns {
     }
 }
 
-async fn take(turns: &Arc<Semaphore>) -> Turn {
+async fn take(turns: &Arc<Semaphore>) -> SearchTurn {
     let turn = turns.clone().acquire_owned().await;
     Arc::new(turn.expect("the turns are never closed"))
 }
@@ -71,8 +71,8 @@ mod tests {
     const LONG: Duration = Duration::from_secs(10);
 
     /// Returns when a search of this length has ended. Like a thread, it goes on for a second after it is dropped.
-    async fn search(turns: &Turns, time: Duration) -> Instant {
-        let begin = |turn: Turn| async move {
+    async fn search(turns: &SearchTurns, time: Duration) -> Instant {
+        let begin = |turn: SearchTurn| async move {
             let thread = turn.clone();
             tokio::spawn(async move {
                 sleep(time.min(Duration::from_secs(1))).await;
@@ -87,7 +87,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn long_searches_wait_for_each_other_and_a_short_one_only_for_the_threads_of_short_turns() {
-        let turns = Turns::new(1);
+        let turns = SearchTurns::new(1);
         let began = Instant::now();
         let ended = tokio::join!(
             biased;

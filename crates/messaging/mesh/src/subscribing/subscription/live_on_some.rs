@@ -84,7 +84,7 @@ impl LiveOnSome {
 
     fn poll_replay(&mut self, context: &mut Context<'_>) -> Poll<Next> {
         match ready!(self.replay.poll_recv(context)) {
-            Some(Item::Delivery(delivery)) => Poll::Ready(Next::Replayed(delivery)),
+            Some(Item::Delivery(delivery, _)) => Poll::Ready(Next::Replayed(delivery)),
             Some(Item::Pause(reply)) => Poll::Ready(Next::Pause(reply)),
             // The node is stopping. The silent nodes stay left out, so that no cursor passes their messages.
             Some(Item::Live(_)) | None => Poll::Pending,

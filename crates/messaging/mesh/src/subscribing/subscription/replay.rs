@@ -19,7 +19,7 @@ mod withheld;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, Live, Position, Subscription};
+use bellwether_broker::{Delivery, Live, Position, Reservation, Subscription};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{NodeId, Pattern, Source};
 use bellwether_protocol::replay::plan::{Coverage, Owed, Plan, Request};
@@ -39,7 +39,8 @@ pub(super) const READ_AHEAD: usize = 256;
 /// An item that a replay sends to its subscription.
 #[derive(Debug)]
 pub(super) enum Item {
-    Delivery(Delivery),
+    /// With what counts a large message until the subscriber takes it. From then on, the connection of the client counts it.
+    Delivery(Delivery, Box<[Reservation]>),
     /// The replay has ended.
     Live(Box<Handover>),
     /// The subscription, which is live on some nodes, must be handed back. Then it gets it again as

@@ -54,7 +54,8 @@ async fn after_handover(
             last_seq: 9,
             tail_unknown: true,
         };
-        items.send(Item::Delivery(Delivery::EpochEnded(ended))).await.unwrap();
+        let item = Item::Delivery(Delivery::EpochEnded(ended), Box::default());
+        items.send(item).await.unwrap();
     }
     items.send(Item::Live(Box::new(handover))).await.unwrap();
     for _ in 0..5 {

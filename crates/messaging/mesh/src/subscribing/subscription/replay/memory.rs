@@ -22,6 +22,8 @@ pub(super) struct ReplayMemory<'a> {
     for_reading: usize,
     /// Size of the large message for which it has taken memory, until it passes that on.
     granted: usize,
+    /// The part of the bytes that wait for the subscriber which [counts by itself](Self::hand_over).
+    handed_over: usize,
     /// That of the connection at first. A replay also waits for credit, which the connection does not see.
     pace: Pace,
     /// Bytes that its connection has taken last. The client may not have them yet.
@@ -40,6 +42,7 @@ impl<'a> ReplayMemory<'a> {
             turn: None,
             for_reading: 0,
             granted: 0,
+            handed_over: 0,
             pace: broker.pace(),
             in_output: 0,
             may_wait: true,
@@ -77,10 +80,25 @@ impl<'a> ReplayMemory<'a> {
         self.pools().all(MemoryPool::is_ample)
     }
 
-    /// Notes that the connection has taken these bytes after this wait.
+    /// Returns what counts a large message on its way to the subscriber. `held` includes that message.
+    ///
+    /// The replay learns only later that the connection has taken it. If it counted the message itself, both would until then.
+    pub(super) fn hand_over(&mut self, bytes: usize, held: usize) -> Box<[Reservation]> {
+        if bytes <= SMALL_BYTES {
+            return Box::default();
+        }
+        let pools = self.reserved.iter().map(Reservation::pool);
+        let counted = pools.map(|pool| pool.count(bytes)).collect();
+        self.handed_over += bytes;
+        self.hold(held);
+        counted
+    }
+
+    /// Notes that the connection has taken these bytes after this wait: all that waited for it, or else 0.
     pub(super) fn on_taken(&mut self, bytes: usize, waited: Duration) {
         self.pace.on_waited(waited);
         if bytes > 0 {
+            self.handed_over = 0;
             self.pace.on_taken(std::mem::replace(&mut self.in_output, bytes));
         }
     }
@@ -126,7 +144,8 @@ impl<'a> ReplayMemory<'a> {
 
     /// Counts what the replay holds.
     pub(super) fn hold(&mut self, bytes: usize) {
-        let bytes = bytes.max(self.for_reading).max(self.granted);
+        let own = bytes.saturating_sub(self.handed_over);
+        let bytes = own.max(self.for_reading).max(self.granted);
         self.reserved.iter_mut().for_each(|reserved| reserved.set(bytes));
     }
 

@@ -556,8 +556,10 @@ impl<'a> Run<'a> {
 
     async fn pass_delivery(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
         self.replayed += u64::from(matches!(delivery, Delivery::Message(_)));
-        self.ahead += delivery.cost();
-        self.pass(Item::Delivery(delivery)).await
+        let bytes = delivery.cost();
+        self.ahead += bytes;
+        let counted = self.memory.hand_over(bytes, self.ahead + self.in_feeds);
+        self.pass(Item::Delivery(delivery, counted)).await
     }
 
     async fn pass(&mut self, item: Item) -> Result<(), Unsubscribed> {
