@@ -66,6 +66,7 @@ mod silences;
 
 mod address;
 mod attempts;
+mod enclosed;
 mod error;
 mod query;
 mod token;

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::client::Client;
+use crate::enclosed::Enclosed;
 use crate::error::CallError;
 use crate::event_stream::EventStream;
 use crate::lasting_stream::{Change, LastingStream};
@@ -346,9 +347,7 @@ impl StreamReader {
             true => match parse_message(json) {
                 Ok((message, lineage)) => {
                     self.read.after = message.number;
-                    if self.lineage() != lineage {
-                        self.read.lineage = lineage.map(str::to_owned);
-                    }
+                    self.read.lineage = lineage;
                     self.stream.on_progress();
                     return Some(Ok(StreamItem::Message(message)));
                 }
@@ -397,14 +396,13 @@ struct End {
     last: u64,
 }
 
-/// A message of a stream as nodes write it.
+/// A message of a page as nodes write it.
 #[derive(Deserialize)]
 struct JsonItem<'a> {
     number: u64,
     version: u64,
     #[serde(borrow)]
     message: &'a RawValue,
-    lineage: Option<&'a str>,
 }
 
 impl JsonItem<'_> {
@@ -418,11 +416,23 @@ impl JsonItem<'_> {
     }
 }
 
-/// Also returns the lineage.
-fn parse_message(json: &Bytes) -> Result<(StreamMessage, Option<&str>), serde_json::Error> {
-    let item: JsonItem<'_> = serde_json::from_slice(json)?;
-    let lineage = item.lineage;
-    Ok((item.parse(json)?, lineage))
+/// Parses a message of an endless stream. Also returns the lineage.
+fn parse_message(json: &Bytes) -> Result<(StreamMessage, Option<String>), serde_json::Error> {
+    #[derive(Deserialize)]
+    struct Fields {
+        number: u64,
+        version: u64,
+        lineage: Option<String>,
+    }
+
+    let enclosed = Enclosed::find(json)?;
+    let fields: Fields = enclosed.other_fields()?;
+    let message = StreamMessage {
+        number: fields.number,
+        version: fields.version,
+        message: enclosed.message,
+    };
+    Ok((message, fields.lineage))
 }
 
 fn parse_page(json: &Bytes) -> Result<StreamPage, serde_json::Error> {

@@ -2,16 +2,13 @@
 //! message is one of a stream.
 
 use bytes::Bytes;
-use memchr::memmem;
 use serde::Deserialize;
-use serde::de::Error;
 
+use crate::enclosed::{Enclosed, MESSAGE_FIELD};
 use crate::message::Message;
 
 /// How nodes begin a job. Everything else is a notice.
 const JOB: &[u8] = b"{\"job\":";
-/// Precedes the message in a job.
-const MESSAGE: &[u8] = b",\"message\":";
 
 /// The fields of a job without its message.
 #[derive(Deserialize)]
@@ -29,28 +26,16 @@ pub(super) fn is_job(json: &[u8]) -> bool {
     json.starts_with(JOB)
 }
 
-/// Parses a job. The message keeps its part of the JSON. Serde alone would scan it twice: to find its end, and to parse
-/// it.
 pub(super) fn parse_job(json: &Bytes) -> Result<(JobFields, Box<Message>), serde_json::Error> {
-    let (fields, at) = match JobFields::before_message(json) {
-        Some((fields, at)) => (Some(fields), at),
-        None => {
-            let found = memmem::find(json, MESSAGE);
-            let at = found.ok_or_else(|| serde_json::Error::missing_field("message"))?;
-            (None, at + MESSAGE.len())
-        }
+    let (fields, enclosed) = match JobFields::before_message(json) {
+        Some((fields, at)) => (Some(fields), Enclosed::at(json, at)?),
+        None => (None, Enclosed::find(json)?),
     };
-    let rest = json.slice(at..);
-    let message = Box::new(Message::from_json(&rest)?);
-    let behind = rest.get(message.as_json().len()..).unwrap_or_default();
     let fields = match fields {
-        Some(fields) if behind == b"}" => fields,
-        _ => {
-            let before = json.get(..at - MESSAGE.len()).unwrap_or_default();
-            serde_json::from_slice(&[before, behind].concat())?
-        }
+        Some(fields) if enclosed.is_last_field() => fields,
+        _ => enclosed.other_fields()?,
     };
-    Ok((fields, message))
+    Ok((fields, Box::new(enclosed.message)))
 }
 
 impl JobFields {
@@ -63,7 +48,7 @@ impl JobFields {
         let (job, rest) = rest.split_at_checked(end)?;
         let (delivery, rest) = split_number(rest.strip_prefix(b"\",\"delivery\":")?)?;
         let (pending, rest) = split_number(rest.strip_prefix(b",\"pending\":")?)?;
-        let message = rest.strip_prefix(MESSAGE)?;
+        let message = rest.strip_prefix(MESSAGE_FIELD)?;
         let fields = Self {
             job: std::str::from_utf8(job).ok()?.to_owned(),
             delivery: u32::try_from(delivery).ok()?,
