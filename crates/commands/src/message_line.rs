@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bellwether::catalogue::log_record::LogRecord;
 use bellwether::catalogue::severity::severity_of;
 use bellwether::subscriptions::Candidate;
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use bellwether_message::{Instance, Severity, Timestamp};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -140,7 +140,7 @@ impl Message<'_> {
             let json = self.payload.map_or("null", RawValue::get);
             return Some(serde_json::from_str::<String>(json).map_or(Cow::Borrowed(json), Cow::Owned));
         };
-        let bytes = self.is_log().then(|| STANDARD.decode(&**base64))?.ok()?;
+        let bytes = self.is_log().then(|| PAYLOAD_BASE64.decode(&**base64))?.ok()?;
         let is_binary = bytes
             .iter()
             .any(|byte| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte));

@@ -5,14 +5,21 @@ use std::pin::Pin;
 
 use anyhow::Context;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
+const CANNOT_START: &str = "cannot start the asynchronous runtime";
+
 /// Runs one command's future on this thread.
 pub(crate) fn block_on<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = current_thread()?;
+    let runtime = Builder::new_current_thread().enable_all().build();
+    run_to_end(runtime.context(CANNOT_START)?, command)
+}
+
+/// Like [`block_on`], with this runtime.
+pub(crate) fn run_to_end<T>(runtime: Runtime, command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     // Or tokio's scheduler would be compiled again for each command.
     let command: Pin<Box<dyn Future<Output = _> + '_>> = Box::pin(command);
     let outcome = runtime.block_on(command);
@@ -21,10 +28,9 @@ pub(crate) fn block_on<T>(command: impl Future<Output = Result<T, Failure>>) -> 
     outcome
 }
 
-/// Creates a runtime that runs everything on the thread that drives it.
-pub(crate) fn current_thread() -> Result<Runtime, Failure> {
-    let runtime = bellwether_delivery::runtime();
-    Ok(runtime.context("cannot start the asynchronous runtime")?)
+/// Creates the runtime for a thread that serves clients. It runs everything on the thread that drives it.
+pub(crate) fn for_clients() -> Result<Runtime, Failure> {
+    Ok(bellwether_delivery::runtime().context(CANNOT_START)?)
 }
 
 /// Raises the number of files that the process may open to the maximum, since each client takes one. Returns it; `None`

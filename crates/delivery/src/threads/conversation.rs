@@ -24,8 +24,10 @@ pub(crate) fn on_written() {
 /// The recent traffic of one client, counted in polls.
 #[derive(Debug, Default)]
 pub(super) struct Conversation {
-    reads_since_write: u8,
-    writes_since_read: u8,
+    /// Polls in a row with traffic in only one direction.
+    one_way_polls: u8,
+    /// That direction.
+    is_input: bool,
 }
 
 impl Conversation {
@@ -33,17 +35,14 @@ impl Conversation {
     pub(super) fn on_poll(&mut self) -> bool {
         match (HAS_READ.take(), HAS_WRITTEN.take()) {
             (true, true) => *self = Self::default(),
-            (true, false) => {
-                self.reads_since_write = self.reads_since_write.saturating_add(1);
-                self.writes_since_read = 0;
-            }
-            (false, true) => {
-                self.writes_since_read = self.writes_since_read.saturating_add(1);
-                self.reads_since_write = 0;
-            }
             (false, false) => {}
+            (is_input, _) if is_input == self.is_input => self.one_way_polls = self.one_way_polls.saturating_add(1),
+            (is_input, _) => {
+                self.is_input = is_input;
+                self.one_way_polls = 1;
+            }
         }
-        self.reads_since_write.max(self.writes_since_read) < ONE_WAY_POLLS
+        self.one_way_polls < ONE_WAY_POLLS
     }
 }
 

@@ -115,8 +115,9 @@ impl Start {
         // Bind the listeners first, so that a node that cannot serve clients never appears in the mesh.
         let systemd = (!self.throwaway).then(Systemd::from_environment);
         let bound = Bound::new(&self.settings, &config, systemd.unwrap_or_default())?;
+        let runtime = runtime::for_clients()?;
         let traces = Traces::start(&config);
-        let outcome = runtime::block_on(async {
+        let outcome = runtime::run_to_end(runtime, async {
             let signals = signals.map_or_else(StopSignals::new, Ok)?;
             run_node(self.settings, config, bound, signals, &traces).await
         });

@@ -25,7 +25,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bellwether::{Need, Node, NodeId, SMALL_BYTES};
 use bellwether_delivery::{
     Arrival, Handover, Message, Reason, Refusal, Transport, admit_without_socket, close_code, serve_without_socket,
@@ -33,6 +32,7 @@ use bellwether_delivery::{
 };
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Raw, Subject};
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use bytes::Bytes;
 use hyper::body::Frame;
 use serde::Serialize;
@@ -222,7 +222,9 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 /// Parses a line of the client: a text frame, or a binary one in base64. Any other line becomes an invalid frame, which
 /// closes the socket, as over a WebSocket.
 fn message(line: &[u8]) -> Message {
-    let bytes = (!line.starts_with(b"[")).then(|| STANDARD.decode(line).ok()).flatten();
+    let bytes = (!line.starts_with(b"["))
+        .then(|| PAYLOAD_BASE64.decode(line).ok())
+        .flatten();
     match (bytes, std::str::from_utf8(line)) {
         (Some(bytes), _) => Message::Binary(bytes),
         (None, Ok(text)) => Message::Text(text.to_owned()),

@@ -1,13 +1,13 @@
 //! Turns a log record of OpenTelemetry into a log entry of the catalogue.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bellwether::catalogue::families::logging::LogEntry;
 use bellwether::catalogue::log_record::{LEVEL_ABSENT, UNKNOWN_SERVICE};
 use bellwether::catalogue::{self, Message};
 use bellwether::messages::TRACEPARENT;
 use bellwether::{Draft, Node, Timestamp};
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_message::payload_base64::PAYLOAD_BASE64;
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue};
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
@@ -177,7 +177,7 @@ impl Values {
             Some(Any::IntValue(number)) => number.into(),
             Some(Any::DoubleValue(number)) if number.is_finite() => number.into(),
             Some(Any::DoubleValue(number)) => number.to_string().into(),
-            Some(Any::BytesValue(bytes)) => STANDARD.encode(bytes).into(),
+            Some(Any::BytesValue(bytes)) => PAYLOAD_BASE64.encode(bytes).into(),
             Some(Any::KvlistValue(list)) => self.object(list.values)?.into(),
             Some(Any::ArrayValue(list)) => list
                 .values

@@ -35,7 +35,7 @@ impl ListenersThread {
         let leaving = stop.child_token();
         let (moved_sender, clients_moved) = oneshot::channel();
         let move_clients = (leaving.clone(), moved_sender);
-        let (runtime, of_node) = (runtime::current_thread()?, Handle::current());
+        let (runtime, of_node) = (runtime::for_clients()?, Handle::current());
         let serve = move || {
             let threads = listeners.threads;
             let serving = listeners.serve(node, endpoints, stop, move_clients);
