@@ -119,7 +119,7 @@ fn failing(shared: &Shared) -> Recorded {
         let (seconds, reason) = (OVERDUE_AFTER.as_secs(), &waiting.reason);
         waiting
             .is_overdue()
-            .then(|| format!("has not accepted a page for {seconds} s: {reason}"))
+            .then(|| format!("has not accepted a notification for {seconds} s: {reason}"))
     });
     failing.retain(|name, _| !given_up(shared).contains_key(name));
     failing.extend(recorded(shared, keys::HEALTH, |health: Health, writer| {

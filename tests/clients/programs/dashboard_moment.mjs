@@ -40,7 +40,7 @@ try {
     await visit(`story?host=b&alert=${shop.alert_id}`);
     await isOnFirstScreen('#story-before tr', /payment failed[^]*<b>the bank does not answer/);
     assert.doesNotMatch(await text(page, '#story-before'), /no upstream/, 'the error of another service is no cause');
-    await shows('#story-told', /^No page is on record/);
+    await shows('#story-told', /^No notification is on record/);
     await shows('#story-other-alerts', /mailer_fails/);
     await screenshot(page, `moment-${width}`);
   }

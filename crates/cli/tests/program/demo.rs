@@ -103,7 +103,7 @@ fn the_demo_tells_its_story_and_loses_nothing() {
     let mut rest = told.iter();
     for words in [
         "$ bellwether services",
-        "would page: db is unhealthy on c",
+        "would notify: db is unhealthy on c",
         "$ bellwether silence add",
         "killed with SIGKILL",
         "an alert is open: Node c is down",

@@ -38,7 +38,7 @@ pub(super) async fn send(
     };
     tracing::warn!(
         id,
-        "a group of Telegram has a new id, to which pages go; write it into `to` of the endpoint"
+        "a group of Telegram has a new id, to which notifications go; write it into `to` of the endpoint"
     );
     *moved_to.lock() = Some(id);
     client.post_by_http(|| addressed(made)).await

@@ -115,7 +115,7 @@ fn probe(sending: &Sending) -> Notice {
         of_alert: None,
         key: own_key(sending),
         severity: sending.endpoint.severity,
-        title: format!("A page could not be sent to {}", sending.name),
+        title: format!("A notification could not be sent to {}", sending.name),
         source: "bellwether".to_owned(),
         node: sending.node.id().to_string(),
         context: Map::new(),

@@ -88,7 +88,8 @@ impl Unserved {
             let patience = if is_gone { MOVES_WITHIN } else { OVERDUE_AFTER };
             let is_long = now >= since + patience + turn(rank, TURN);
             if served.is_empty() || (!is_gone && has_due_page(inner, &name, &expected)) {
-                let words = format!("gets no pages: no running node can send to this on-call service. To do: {advice}");
+                let words =
+                    format!("gets no notifications: no running node can send to this on-call service. To do: {advice}");
                 // An ephemeral node may only have gone offline.
                 let is_offline = is_absent && !inner.is_lasting();
                 found.insert(name.to_string(), (is_long && !is_offline).then_some(words));

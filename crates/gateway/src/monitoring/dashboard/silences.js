@@ -116,7 +116,7 @@ const selection = (select) => Object.entries(select).flatMap(([field, values]) =
 function createSilence(end) {
   const { element, cells } = tableRow(['State', 'Silence', 'Selects', 'From', 'Until', 'By', 'Reason', 'Actions']);
   const badge = createBadge();
-  const button = make('button', { type: 'button', 'data-needs': 'silence', title: 'What still fails pages then' }, 'End');
+  const button = make('button', { type: 'button', 'data-needs': 'silence', title: 'Alerts that are still open then notify' }, 'End');
   cells[0].append(badge.element);
   cells[7].append(button);
   onSend(button, () => end(element.dataset.silence ?? ''));

@@ -252,7 +252,7 @@ function toldOf({ host, notifications = [], context }) {
   const told = [...new Set(sent.map(({ recipient }) => recipient))];
   const untold = [...new Set(pages.map(({ recipient }) => recipient))].filter((recipient) => !told.includes(recipient));
   const parts = [told.length > 0 && `Told: ${list(told)}, at ${clock(sent[0].timestamp)}.`, untold.length > 0 && `Not told: ${list(untold)}.`];
-  return parts.filter(Boolean).join(' ') || (context?.paged_as ? `Part of the alert ${context.paged_as}.` : 'No page is on record.');
+  return parts.filter(Boolean).join(' ') || (context?.paged_as ? `Part of the alert ${context.paged_as}.` : 'No notification is on record.');
 }
 
 /**

@@ -98,7 +98,10 @@ fn held(endpoint: &ListedEndpoint) -> Option<Problem> {
         .map(|reason| format!(" ({reason})"))
         .unwrap_or_default();
     let words = match endpoint.page_waits {
-        true => format!("a page waits for the on-call service {}: {why}{reason}", endpoint.name),
+        true => format!(
+            "a notification waits for the on-call service {}: {why}{reason}",
+            endpoint.name
+        ),
         false => format!(
             "{} for the endpoint {}: {why}{reason}",
             waiting(endpoint.waiting),

@@ -71,10 +71,11 @@ fn of_notice(notice @ Notice { event, incident }: &Notice, room: &mut Room) -> S
         }
         Event::Resolve => {
             let (light, last) = match incident.sequel() {
-                Some(Sequel::Paged) => ('🟠', "The problem goes on, and has a newer page.".to_owned()),
-                Some(Sequel::Unpaged(words)) => {
-                    ('🟠', format!("The problem goes on, without a page: {}", plain(&words)))
-                }
+                Some(Sequel::Paged) => ('🟠', "The problem goes on, and has a newer notification.".to_owned()),
+                Some(Sequel::Unpaged(words)) => (
+                    '🟠',
+                    format!("The problem goes on, without a notification: {}", plain(&words)),
+                ),
                 None => ('🟢', "The problem is over.".to_owned()),
             };
             (format!("{light} {state} (was: {what})"), Some(last))

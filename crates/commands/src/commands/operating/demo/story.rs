@@ -78,7 +78,7 @@ async fn fail_check(nodes: &mut Nodes) -> anyhow::Result<()> {
     show(nodes, "services", "unhealthy").await?;
     sleep(PAUSE).await;
     tell(format_args!(
-        "An alert is open, and would page: {title}. A silence holds its pages back."
+        "An alert is open, and would notify: {title}. A silence holds its notifications back."
     ));
     show(nodes, "silence add --service db --for 1h --reason repair", "").await?;
     sleep(PAUSE).await;
