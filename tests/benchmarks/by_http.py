@@ -9,8 +9,6 @@ from typing import Any
 
 from work_order import Order
 
-# Jobs that a worker may have without an answer.
-CAPACITY = 200
 # Bytes of the messages in one request.
 BATCH_BYTES = 256 * 1024
 
@@ -93,10 +91,10 @@ def get(order: Order) -> None:
 
 
 def jobs(order: Order) -> None:
-    received = Node(order.host).follow(f"/v1/work/{order.name}?capacity={CAPACITY}", "job")
+    received = Node(order.host).follow(f"/v1/work/{order.name}?capacity={order.capacity}", "job")
     node = Node(order.host)
-    for _ in range(0, order.count, CAPACITY // 2):
-        answers = [{"op": "done", "job": item["job"]} for item in islice(received, CAPACITY // 2)]
+    for _ in range(0, order.count, order.capacity // 2):
+        answers = [{"op": "done", "job": item["job"]} for item in islice(received, order.capacity // 2)]
         node.call("POST", f"/v1/work/{order.name}/answer", json.dumps(answers))
 
 

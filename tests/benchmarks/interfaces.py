@@ -57,6 +57,11 @@ RARE_TEXT = "deadlock"
 PACKED_WITHIN = 5
 
 
+def text_of(size: int) -> str:
+    """A line of varied text. JSON has to escape its quotation marks."""
+    return "".join(f'order {number * 7919} of "shop {number % 97}" is shipped; ' for number in range(size // 20))[:size]
+
+
 class Bench:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
@@ -84,7 +89,7 @@ class Bench:
 
     @staticmethod
     def fill(host: str, subject: str, size: int, messages: int) -> None:
-        message = f"PUB {subject} _INBOX.fill {size}\r\n{'x' * size}\r\n".encode()
+        message = f"PUB {subject} _INBOX.fill {size}\r\n{text_of(size)}\r\n".encode()
         with connect(host, "SUB _INBOX.fill 1\r\n") as connection, connection.makefile("rb") as lines:
             answers = (line for line in lines if line.startswith(b"{"))
             for _ in range(0, messages, 100):
@@ -97,7 +102,7 @@ class Bench:
         name = names.get(way, RARE_TEXT)
         host = self.leaders.get((system, name), f"{NETWORKS[system]}.1")
         if way == "get":
-            ask(host, "$KV.settings.key", "x" * size, 10)
+            ask(host, "$KV.settings.key", text_of(size), 10)
         if way == "jobs":
             stream = name
             name = f"{stream}-{next(self.groups)}"
@@ -106,7 +111,7 @@ class Bench:
             else:
                 consumer = {"stream_name": stream, "config": {"durable_name": name, "ack_policy": "explicit"}}
                 ask(host, f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{name}", json.dumps(consumer), 10)
-        return Order(self.options.program, host, f"{NETWORKS[system]}.2", name, "x" * size, COUNTS[way][size == LARGE])
+        return Order(self.options.program, host, f"{NETWORKS[system]}.2", name, text_of(size), COUNTS[way][size == LARGE])
 
     def by_package(self, language: str, way: str, size: int, system: str) -> float:
         address = "http://{}:7480" if system == OURS else "{}:4222"
@@ -120,7 +125,8 @@ class Bench:
             return rate(load, address.format(f"{NETWORKS[system]}.{{}}"), row, self.options.seconds)
         order = self.order(system, way, size)
         load = [f"{self.options.programs}/stored-load"] if language == "Rust" else [*NODE_JS, str(HERE / "stored.mjs")]
-        return float(subprocess.check_output([*load, address.format(order.host), way, order.name, str(size), str(order.count)], timeout=120))
+        arguments = [address.format(order.host), way, order.name, order.payload, str(order.count), str(order.capacity)]
+        return float(subprocess.check_output([*load, *arguments], timeout=120))
 
     def by_function(self, ways: Mapping[str, Callable[[Order], None]], way: str, size: int) -> float:
         order = self.order(OURS, way, size)

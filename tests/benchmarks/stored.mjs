@@ -1,16 +1,13 @@
-// stored.mjs SERVER WAY NAME BYTES COUNT is bus/src/stored.rs in Node.js: with `fetch` at a node, since our client has no streams,
-// and with nats.js elsewhere.
+// stored.mjs SERVER WAY NAME PAYLOAD COUNT CAPACITY is bus/src/stored.rs in Node.js: with `fetch` at a node, since our client has no
+// streams, and with nats.js elsewhere.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 
-/** Jobs that a worker may have without an answer. */
-const CAPACITY = 200;
-
-const [server, way, name, bytes, countText] = process.argv.slice(2);
-const payload = 'x'.repeat(Number(bytes));
+const [server, way, name, payload, countText, capacityText] = process.argv.slice(2);
 const count = Number(countText);
+const capacity = Number(capacityText);
 
 /** @param {() => Promise<unknown>} call */
 async function repeat(call) {
@@ -52,8 +49,8 @@ function waysAtNode() {
       /** @type {object[]} */
       const answers = [];
       const answer = () => call('POST', `/v1/work/${name}/answer`, JSON.stringify(answers.splice(0)));
-      for await (const { job } of itemsOf(`/v1/work/${name}?capacity=${CAPACITY}`, 'job')) {
-        if (answers.push({ op: 'done', job }) === CAPACITY / 2) await answer();
+      for await (const { job } of itemsOf(`/v1/work/${name}?capacity=${capacity}`, 'job')) {
+        if (answers.push({ op: 'done', job }) === capacity / 2) await answer();
       }
     },
     search: async () => assert((await call('GET', `/v1/subscribe?pattern=logging/*&until=now&text=${name}`)).includes(name)),
@@ -69,7 +66,7 @@ async function waysAtNats() {
   /** @param {any} consumer @param {(message: any) => void} onMessage */
   async function consume(consumer, onMessage) {
     let left = count;
-    for await (const message of await consumer.consume({ max_messages: CAPACITY })) {
+    for await (const message of await consumer.consume({ max_messages: capacity })) {
       onMessage(message);
       if (--left === 0) break;
     }

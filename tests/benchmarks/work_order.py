@@ -13,3 +13,5 @@ class Order:
     name: str
     payload: str
     count: int
+    # Jobs that a worker may have without an answer.
+    capacity: int = 200

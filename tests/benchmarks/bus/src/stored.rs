@@ -1,4 +1,5 @@
-//! `stored-load SERVER WAY NAME BYTES COUNT` uses a stream, bucket or work group `COUNT` times, and prints how often that is in a second.
+//! `stored-load SERVER WAY NAME PAYLOAD COUNT CAPACITY` uses a stream, bucket or work group `COUNT` times, and prints how often that is
+//! in a second.
 //!
 //! A server is a node (`http://…`), or speaks NATS. The ways are `append`, `put` and `get`, one after the other, and `read`, `jobs` and
 //! `search`, which take `COUNT` messages that are stored already.
@@ -10,28 +11,28 @@ use async_nats::jetstream::consumer::{PullConsumer, pull};
 use bellwether_client::{Beginning, Client, Delivery, Draft, Expect, Instance, Pattern, Timestamp, Topic};
 use futures_util::StreamExt;
 
-/// Jobs that a worker may have without an answer.
-const CAPACITY: u32 = 200;
-
 struct Load {
     way: String,
     /// Of the stream, bucket or group. In a search, the text to find.
     name: String,
     payload: String,
     count: usize,
+    /// Jobs that a worker may have without an answer.
+    capacity: u32,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let [server, way, name, bytes, count] = &arguments[..] else {
-        bail!("usage: stored-load SERVER WAY NAME BYTES COUNT");
+    let [server, way, name, payload, count, capacity] = &arguments[..] else {
+        bail!("usage: stored-load SERVER WAY NAME PAYLOAD COUNT CAPACITY");
     };
     let load = Load {
         way: way.clone(),
         name: name.clone(),
-        payload: "x".repeat(bytes.parse()?),
+        payload: payload.clone(),
         count: count.parse()?,
+        capacity: capacity.parse()?,
     };
     let began = Instant::now();
     match server.starts_with("http://") {
@@ -72,7 +73,7 @@ async fn at_node(client: &Client, load: &Load) -> Result<()> {
             }
         }
         "jobs" => {
-            let mut worker = client.work(name).capacity(CAPACITY).open().await?;
+            let mut worker = client.work(name).capacity(load.capacity).open().await?;
             for _ in turns {
                 worker.next().await.context("the worker has ended")??.done();
             }
@@ -136,7 +137,7 @@ async fn at_nats(client: async_nats::Client, load: &Load) -> Result<()> {
         "jobs" => {
             let (stream, _) = name.split_once('-').context("a group is called STREAM-NUMBER")?;
             let group: PullConsumer = jetstream.get_consumer_from_stream(name, stream).await?;
-            let batches = group.stream().max_messages_per_batch(CAPACITY as usize);
+            let batches = group.stream().max_messages_per_batch(load.capacity as usize);
             let mut jobs = batches.messages().await?;
             for _ in turns {
                 let job = jobs.next().await.context("the worker has ended")??;
