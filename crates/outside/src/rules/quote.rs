@@ -28,7 +28,8 @@ const REASONS: [&str; 3] = ["result 'oom-kill'", "result 'watchdog'", "result 't
 const AFTER_STOP: [&str; 3] = ["Stopp", "Failed to start ", " skipped"];
 /// systemd's errors that only repeat that something has failed.
 const SUMMARIES: [&str; 2] = ["Failed to start ", "Reload failed "];
-/// A kind of line is evidence if a minute has more than this many times its usual lines.
+/// A kind of line that was also logged before the failure is evidence only if it repeats, and if a minute has more
+/// than this many times its usual lines. Otherwise a routine error would be quoted as the cause.
 const RISE: usize = 3;
 /// A kind of line that has come and gone this often is routine, as the errors of a cron job are. Fewer times are a relapse.
 const ROUTINE_BURSTS: usize = 3;
