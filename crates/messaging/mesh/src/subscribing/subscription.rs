@@ -482,7 +482,8 @@ impl Subscription {
                     Next::Ended => None,
                 },
                 State::Replaying(items) => match std::task::ready!(items.poll_recv(context)) {
-                    Some(Item::Delivery(delivery, _)) => {
+                    Some(Item::Delivery(delivery, counted)) => {
+                        drop(counted);
                         // An end that was reported here must not be reported again before the next epoch.
                         if let Delivery::EpochEnded(ended) = &delivery {
                             self.extras.delivered.forget(&ended.source);
