@@ -1,62 +1,69 @@
-//! Generates tables of the manual from the code, and checks that the pages have them. `UPDATE_PAGES=1` writes them into the pages.
+//! Generates parts of the manual from the code, and checks that the pages have them. `UPDATE_PAGES=1` writes the pages.
+
+mod constants;
+mod template;
 
 use std::fmt::Write;
+use std::path::PathBuf;
 
 use bellwether::config::InstanceSettings;
-use bellwether::processes::{MAX_OPEN_RUNS, MAX_PROCESS_NAME_BYTES, MAX_START_BYTES, MAX_STEP_NAME_BYTES};
-use bellwether::streams::{MAX_APPENDED, MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, MAX_STREAMS};
-use bellwether_message::{
-    DEFAULT_MAX_PAYLOAD_BYTES, Instance, MAX_CONTENT_TYPE_BYTES, MAX_EVENT_BYTES, MAX_HEADERS_BYTES, MAX_ID_BYTES,
-    MAX_NODE_ID_BYTES, MAX_NODE_LABEL_BYTES, MAX_PAYLOAD_BYTES, MAX_REPLY_TO_BYTES, MAX_TOPIC_BYTES, MAX_TOPIC_LEVELS,
-};
+use bellwether_message::Instance;
 use bellwether_problems::Kind;
 use bellwether_tests::program::{Finished, shell};
 
+use self::template::{fill, grouped};
 use super::pages::root;
 
 const MIB: usize = 1024 * 1024;
 const END: &str = "<!-- end -->";
+const LIMITS: &str = "tests/tests/commands/generated/limits.md.in";
 
 #[tokio::test]
 async fn the_manual_has_the_settings_of_the_program() {
     let example = Finished::of(&mut shell("bellwether config show --example")).await;
     example.expect(0, &[]);
-    check("reference/settings.md", &[("settings", settings(&example.stdout))]);
+    check_table("reference/settings.md", "settings", &settings(&example.stdout));
 }
 
 #[test]
 fn the_runbooks_begin_with_the_table_of_problems() {
-    check("operations/runbooks.md", &[("problems", problems())]);
+    check_table("operations/runbooks.md", "problems", &problems());
 }
 
 #[test]
 fn the_manual_has_the_limits_of_the_code() {
-    let tables = [
-        ("messages", messages()),
-        ("backlogs", backlogs()),
-        ("streams", streams()),
-        ("processes", processes()),
-    ];
-    check("reference/limits.md", &tables);
+    let template = std::fs::read_to_string(root().join(LIMITS)).unwrap();
+    let page = fill(&template, &root().join("crates")).unwrap_or_else(|why| panic!("{LIMITS}, {why}"));
+    let page = page.replace("<!-- backlogs -->\n", &backlogs());
+    check("reference/limits.md", &page, LIMITS);
 }
 
-/// Compares each table with the text between its marks in the page.
-fn check(page: &str, tables: &[(&str, String)]) {
-    let file = root().join("crates/manual").join(page);
-    let present = std::fs::read_to_string(&file).unwrap();
-    let mut wanted = present.clone();
-    for (name, table) in tables {
-        let mark = format!("<!-- generated: {name} -->");
-        let (before, rest) = wanted.split_once(&mark).expect(&mark);
-        let (_, after) = rest.split_once(END).expect(END);
-        wanted = format!("{before}{mark}\n\n{}\n\n{END}{after}", table.trim());
-    }
+/// Compares a table with the text between its marks in the page.
+fn check_table(page: &str, name: &str, table: &str) {
+    let present = std::fs::read_to_string(file_of(page)).unwrap();
+    let mark = format!("<!-- generated: {name} -->");
+    let (before, rest) = present.split_once(&mark).expect(&mark);
+    let (_, after) = rest.split_once(END).expect(END);
+    let wanted = format!("{before}{mark}\n\n{}\n\n{END}{after}", table.trim());
+    check(page, &wanted, "the code");
+}
+
+/// Compares a page with the text that is generated from `origin`.
+fn check(page: &str, wanted: &str, origin: &str) {
     if std::env::var_os("UPDATE_PAGES").is_some() {
-        std::fs::write(file, wanted).unwrap();
+        std::fs::write(file_of(page), wanted).unwrap();
     } else {
+        let present = std::fs::read_to_string(file_of(page)).unwrap();
         let remedy = "UPDATE_PAGES=1 scripts/test -E 'test(generated)'";
-        assert!(present == wanted, "{page} is out of date; run {remedy}");
+        assert!(
+            present == wanted,
+            "{page} is out of date; to write it from {origin}, run {remedy}"
+        );
     }
+}
+
+fn file_of(page: &str) -> PathBuf {
+    root().join("crates/manual").join(page)
 }
 
 /// Each paragraph of the example file has a description, and then a table's name, keys, or both, as comments.
@@ -100,24 +107,6 @@ fn problems() -> String {
     table
 }
 
-fn messages() -> String {
-    format!(
-        "| what | limit |\n\
-         | --- | --- |\n\
-         | payload | `max_payload_bytes` of the node that accepts the message: {} MiB by default, up to {} MiB |\n\
-         | topic or pattern | {MAX_TOPIC_BYTES} bytes and {MAX_TOPIC_LEVELS} levels |\n\
-         | event tag | {MAX_EVENT_BYTES} bytes |\n\
-         | content type | {MAX_CONTENT_TYPE_BYTES} bytes |\n\
-         | correlation id, causation id | {MAX_ID_BYTES} bytes each |\n\
-         | `reply_to` | {MAX_REPLY_TO_BYTES} bytes |\n\
-         | all headers together | {} bytes |\n\
-         | node name | {MAX_NODE_ID_BYTES} bytes, with at most {MAX_NODE_LABEL_BYTES} between two dots |",
-        DEFAULT_MAX_PAYLOAD_BYTES / MIB,
-        MAX_PAYLOAD_BYTES / MIB,
-        grouped(MAX_HEADERS_BYTES),
-    )
-}
-
 fn backlogs() -> String {
     let mut table = "| instance | backlog | buffer |\n| --- | --- | --- |\n".to_owned();
     for instance in Instance::ALL {
@@ -135,39 +124,4 @@ fn backlogs() -> String {
         .unwrap();
     }
     table
-}
-
-fn streams() -> String {
-    format!(
-        "| what | limit |\n\
-         | --- | --- |\n\
-         | streams and buckets in a mesh | {}; one client may be [limited to half](rights.md#shares) |\n\
-         | one stream | {MAX_STREAM_PATTERNS} patterns, and {MAX_COPIES} copies besides the original |\n\
-         | `max_messages_per_topic` | {} |\n\
-         | messages of one append | {} |",
-        grouped(MAX_STREAMS),
-        grouped(MAX_MESSAGES_PER_TOPIC),
-        grouped(MAX_APPENDED),
-    )
-}
-
-fn processes() -> String {
-    format!(
-        "| what | limit |\n\
-         | --- | --- |\n\
-         | names | {MAX_PROCESS_NAME_BYTES} bytes for a process, {MAX_STEP_NAME_BYTES} for a step |\n\
-         | open runs, including stuck runs | {}; further events wait in their stream |\n\
-         | event that starts a run | {} MiB; with a larger event, the run ends as undone before its first step |",
-        grouped(MAX_OPEN_RUNS),
-        MAX_START_BYTES / MIB,
-    )
-}
-
-/// A number with commas between its thousands.
-fn grouped(number: impl ToString) -> String {
-    let mut digits = number.to_string();
-    for at in (1..digits.len()).rev().skip(2).step_by(3) {
-        digits.insert(at, ',');
-    }
-    digits
 }
