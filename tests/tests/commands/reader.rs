@@ -6,13 +6,16 @@
 //! - `json`, `text`: the output of a command before it in the same section. An error there means that it fails.
 //! - `toml`: a configuration file, or the dependencies of a program.
 //! - The frames that the table of a WebSocket's client lists are sent.
+//!
+//! A command of `bellwether` or `curl` that would run is wrong unless the page has named the start of its nodes before.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use bellwether_tests::Lab;
 use bellwether_tests::account::as_account;
 use bellwether_tests::deadline::soon;
 use bellwether_tests::program::{Finished, shell, spawn};
-use bellwether_tests::{Lab, Process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
@@ -49,7 +52,7 @@ const UID: u32 = 424_242;
 const ENDLESS: [&str; 6] = ["sub", "tail", "reply", "--follow", "--watch", "-N"];
 /// The output of these commands once they run.
 const RUNNING: [&str; 3] = ["subscribed", "following", "watching"];
-/// The files and the bucket that the examples expect. With this `.curlrc`, an error status is an exit code.
+/// The files that the examples and the installed service expect. With this `.curlrc`, an error status is an exit code.
 const FILES: &str = r#"
 mkdir -p etc/bellwether var/lib var/log
 (umask 077 && bellwether secret new > etc/bellwether/secret)
@@ -57,13 +60,15 @@ sed "s|/etc/bellwether/|$PWD&|; s|/var/lib/|$PWD&|" "$PAGES/deploy/systemd/bellw
 cp bellwether.toml etc/bellwether
 echo 'a line' > var/log/syslog
 printf '%s\n' fail-with-body silent show-error 'noproxy = "*"' > .curlrc
-bellwether kv create settings
 "#;
 
-/// Tries the examples of one page after the other, as a reader does.
-pub(super) struct Reader<'a> {
-    /// The node on the reader's host.
-    node: &'a Process,
+/// Tries the examples of a page, as a reader does.
+pub(super) struct Reader {
+    /// The address of the node on the reader's host. Nothing listens there if the page names no start.
+    http: SocketAddr,
+    node_name: String,
+    /// The line in which the page names the start of its nodes.
+    start_line: Option<usize>,
     /// Leads to the node by connections of an ordinary account. The node's own address if the test cannot make those.
     url_of_account: String,
     /// The address for the present command.
@@ -75,26 +80,32 @@ pub(super) struct Reader<'a> {
     exported: Vec<(String, String)>,
     /// The commands of the present block that run until they are ended. Their output stays open.
     running: Vec<(Child, Lines<BufReader<ChildStdout>>)>,
+    tally: Tally,
+}
+
+/// What has become of the examples of a page.
+#[derive(Default)]
+pub(super) struct Tally {
     pub(super) ran: usize,
     pub(super) parsed: usize,
     /// The examples that do not work, and why.
     pub(super) wrong: Vec<String>,
 }
 
-impl<'a> Reader<'a> {
-    pub(super) async fn new(lab: &Lab, node: &'a Process) -> Self {
-        let of_account = as_account(UID, node.http()).await.unwrap_or(node.http());
+impl Reader {
+    pub(super) async fn new(lab: &Lab, http: SocketAddr) -> Self {
+        let of_account = as_account(UID, http).await.unwrap_or(http);
         let mut reader = Self {
-            node,
+            http,
+            node_name: "a".to_owned(),
+            start_line: None,
             url_of_account: format!("http://{of_account}"),
-            url: node.url(),
-            folder: lab.folder().join(format!("reader-{}", node.name())),
+            url: format!("http://{http}"),
+            folder: lab.folder().join("reader"),
             commands: Vec::new(),
             exported: Vec::new(),
             running: Vec::new(),
-            ran: 0,
-            parsed: 0,
-            wrong: Vec::new(),
+            tally: Tally::default(),
         };
         std::fs::create_dir(&reader.folder).unwrap();
         reader.run(FILES).await.expect(0, &[]);
@@ -109,12 +120,19 @@ impl<'a> Reader<'a> {
         reader
     }
 
+    /// Stands for the root folder of the reader's host.
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Lets the examples from `start_line` on use the node, which now runs under this name.
+    pub(super) fn use_node(&mut self, name: &str, start_line: usize) {
+        name.clone_into(&mut self.node_name);
+        self.start_line = Some(start_line);
+    }
+
     /// Tries all examples of a page.
-    pub(super) async fn follow(&mut self, path: &Path) {
-        let name = path.strip_prefix(root()).unwrap_or(path).display().to_string();
-        let page = Page::parse(&std::fs::read_to_string(path).unwrap());
-        // An earlier page may have disabled it.
-        self.run("bellwether integration enable").await.expect(0, &[]);
+    pub(super) async fn follow(mut self, name: &str, page: &Page) -> Tally {
         let mut section = 0;
         let mut printed = Vec::new();
         for (index, block) in page.blocks.iter().enumerate() {
@@ -127,7 +145,7 @@ impl<'a> Reader<'a> {
                 "sh" => {
                     let next = page.blocks.get(index + 1);
                     let fails = next.is_some_and(|next| next.code.starts_with(r#"{"error""#));
-                    printed = self.try_all(&name, block, fails).await;
+                    printed = self.try_all(name, block, fails).await;
                 }
                 "json" | "text" => self.compare(&at, block, &printed),
                 "toml" => self.configure(&at, &block.code).await,
@@ -139,9 +157,10 @@ impl<'a> Reader<'a> {
             }
         }
         for code in page.inline_code() {
-            self.parse(&name, code).await;
+            self.parse(name, code).await;
         }
-        self.send_frames(&name, &page.text).await;
+        self.send_frames(name, &page.text).await;
+        self.tally
     }
 
     /// Tries the commands of a block. Returns the output of each.
@@ -162,7 +181,7 @@ impl<'a> Reader<'a> {
             self.url = if is_ordinary {
                 self.url_of_account.clone()
             } else {
-                self.node.url()
+                format!("http://{}", self.http)
             };
             let command = self.localise(&command);
             if is_script || !self.can_run(&command) {
@@ -170,7 +189,12 @@ impl<'a> Reader<'a> {
                 self.parse(&at, &example.comment).await;
                 continue;
             }
-            self.ran += 1;
+            let needs_start = command.contains("bellwether ") || command.contains("curl ");
+            if needs_start && self.start_line.is_none_or(|line| line > example.line) {
+                self.report(&at, "the page names no start of nodes before this example");
+                continue;
+            }
+            self.tally.ran += 1;
             let outcome = self.try_one(&command).await;
             let has_failed = outcome.is_err();
             let (Ok(output) | Err(output)) = outcome;
@@ -181,7 +205,7 @@ impl<'a> Reader<'a> {
             }
             printed.push(output);
         }
-        self.url = self.node.url();
+        self.url = format!("http://{}", self.http);
         self.exported.clear();
         self.running.clear();
         printed
@@ -244,7 +268,7 @@ impl<'a> Reader<'a> {
                 if pair[0] != "bellwether" || !is_program {
                     continue;
                 }
-                self.parsed += 1;
+                self.tally.parsed += 1;
                 let is_argument = |word: &&&str| !word.starts_with(['|', '<', '>', '&']);
                 let arguments: Vec<&str> = words[index..].iter().take_while(is_argument).copied().collect();
                 let finished = self.run(&format!("{} --help", arguments.join(" "))).await;
@@ -263,7 +287,7 @@ impl<'a> Reader<'a> {
             self.report(at, &err.to_string());
         }
         // In the pages, the node is `a`.
-        let shown = comparable(&block.code.replace("/a/", &format!("/{}/", self.node.name())));
+        let shown = comparable(&block.code.replace("/a/", &format!("/{}/", self.node_name)));
         if !printed.is_empty() && !printed.iter().any(|output| comparable(output).contains(&shown)) {
             self.report(at, &format!("the commands before have printed: {}", printed.join("\n")));
         }
@@ -285,7 +309,7 @@ impl<'a> Reader<'a> {
             return;
         }
         std::fs::write(self.folder.join("example.toml"), self.localise(toml)).unwrap();
-        self.ran += 1;
+        self.tally.ran += 1;
         let mut check = self.shell("bellwether config check --config example.toml");
         if toml.starts_with("team_url") {
             // A line to add to a node that has its secret already.
@@ -302,11 +326,11 @@ impl<'a> Reader<'a> {
         let Some((_, table)) = text.split_once("| the client sends |") else {
             return;
         };
-        let mut socket = WebSocket::connect(self.node.http()).await;
+        let mut socket = WebSocket::connect(self.http).await;
         for row in table.lines().skip(2).take_while(|line| line.starts_with('|')) {
             let mut code = row.split('`').skip(1).step_by(2);
             let frame = code.next().unwrap_or_default();
-            self.ran += 1;
+            self.tally.ran += 1;
             socket.send(frame).await;
             if let Some(expected) = code.next()
                 && let Err(received) = socket.answer(expected).await
@@ -357,7 +381,7 @@ impl<'a> Reader<'a> {
             .split([' ', '=', '<', '>'])
             .filter(|word| word.starts_with('/'));
         commands.all(is_known)
-            && addresses.all(|address| address.starts_with(&format!("{}:", self.node.http().ip())))
+            && addresses.all(|address| address.starts_with(&format!("{}:", self.http.ip())))
             && files.all(|file| Path::new(file).starts_with(&self.folder))
     }
 
@@ -367,7 +391,7 @@ impl<'a> Reader<'a> {
 
     fn shell(&self, command: &str) -> Command {
         // If a command takes too long, this line shows which one.
-        println!("{}: {command}", self.node.name());
+        println!("{}: {command}", self.http);
         let mut shell = shell(command);
         shell.current_dir(&self.folder);
         shell.env("HOME", &self.folder).env("CURL_HOME", &self.folder);
@@ -378,7 +402,7 @@ impl<'a> Reader<'a> {
     }
 
     fn report(&mut self, at: &str, why: &str) {
-        self.wrong.push(format!("{at}\n{}", why.trim_end()));
+        self.tally.wrong.push(format!("{at}\n{}", why.trim_end()));
     }
 }
 
