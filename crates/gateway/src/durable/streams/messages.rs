@@ -90,8 +90,6 @@ pub(crate) async fn read(
     let reader = streams.follow(&info.name, request.read).await?;
     let following = Following {
         next: ReusableBoxFuture::new(next(reader, api.node.clone())),
-        read_ahead: None,
-        has_further_page: false,
         after,
         lineage: None,
         reach: Changes::new(api.node.internals().watch_reach()),
@@ -261,10 +259,6 @@ async fn reserve_read(node: &Node, refused: Option<ReadRoom>) -> (usize, ReadRoo
 /// reads.
 struct Following {
     next: ReusableBoxFuture<'static, Read>,
-    /// The result of `next`, if it has come before the end of the present page.
-    read_ahead: Option<Box<Read>>,
-    /// Whether the stream had more than the present page.
-    has_further_page: bool,
     /// Number of the last message that was sent.
     after: u64,
     /// The lineage of that message, also as text.
@@ -277,7 +271,7 @@ struct Following {
     info: StreamInfo,
     /// Patterns of everything that may be sent.
     patterns: Vec<Pattern>,
-    /// The rest of the present page.
+    /// The rest of the last page. The next one is read after it.
     page: Option<(std::vec::IntoIter<StreamMessage>, Reservation)>,
     _permit: Permit,
 }
@@ -297,27 +291,7 @@ impl Following {
         if let Some(removed) = page.removed {
             out.format.notice("removed", removed, None, out.chunk.tail());
         }
-        self.has_further_page = !page.is_end;
         self.page = Some((page.messages.into_iter(), reserved));
-    }
-
-    /// Reads the next page while the present one is sent, if that much memory can be spared.
-    fn poll_ahead(&mut self, context: &mut Context<'_>) {
-        let pool = &self.node.internals().client_memory().output;
-        let is_wanted = self.has_further_page && self.page.is_some() && self.read_ahead.is_none();
-        if is_wanted
-            && pool.spare() >= PAGE_BYTES
-            && let Poll::Ready(read) = self.next.poll(context)
-        {
-            self.read_ahead = Some(Box::new(read));
-        }
-    }
-
-    fn poll_page(&mut self, context: &mut Context<'_>) -> Poll<Read> {
-        match self.read_ahead.take() {
-            Some(read) => Poll::Ready(*read),
-            None => self.next.poll(context),
-        }
     }
 
     /// The next message of the page. From here on, the output counts it.
@@ -363,11 +337,10 @@ impl Items for Following {
         if self.reach.has_changed(context) && self.finds_cut() != self.is_cut_off {
             self.begin(out);
         }
-        self.poll_ahead(context);
         while out.chunk.has_room(CHUNK_BYTES) && !out.turn.is_over() {
             let Some(message) = self.take_message() else {
                 self.page = None;
-                let Poll::Ready((reader, read)) = self.poll_page(context) else {
+                let Poll::Ready((reader, read)) = self.next.poll(context) else {
                     return;
                 };
                 match read {
