@@ -54,7 +54,7 @@ impl BellwetherBus {
         }
         let (instance, topic) = self.received;
         let (mut subscription, _) = self.node.subscribe(instance, [Pattern::new(topic)?]).await?;
-        let report = self.node.became_live(&subscription).await;
+        let report = self.node.internals().became_live(&subscription).await;
         ensure!(report.live == PROCESSES, "live on {} of {PROCESSES} nodes", report.live);
         let mut bus = self.clone();
         Ok(tokio::spawn(async move {
