@@ -17,7 +17,7 @@ const BYTES_PER_SECOND: usize = 32 * 1024;
 
 /// The time during which a client takes nothing: its socket is full, it gives no credit, or it does not finish a message.
 #[derive(Default)]
-pub(crate) struct Stall(Option<Begun>);
+pub(crate) struct Stall(Option<Box<Begun>>);
 
 struct Begun {
     at: Instant,
@@ -81,7 +81,7 @@ impl Stall {
     /// Whether the client has taken nothing for long enough to count as stalled.
     #[inline]
     pub(crate) fn is_stalled(&self) -> bool {
-        self.0.as_ref().is_some_and(Begun::is_stalled)
+        self.0.as_deref().is_some_and(Begun::is_stalled)
     }
 
     /// Returns how long it has lasted, if it had begun.
@@ -92,15 +92,16 @@ impl Stall {
 }
 
 impl Begun {
-    fn new(unsent: usize) -> Self {
-        Self {
+    /// In a box, since most connections never stall.
+    fn new(unsent: usize) -> Box<Self> {
+        Box::new(Self {
             at: Instant::now(),
             idle: Duration::ZERO,
             stalled_after: PATIENCE + STEP + Duration::from_secs((unsent / BYTES_PER_SECOND) as u64),
             timer: None,
             was_short: false,
             untaken: None,
-        }
+        })
     }
 
     /// Ready at the end of the present step. If there is none, begins one of this length.

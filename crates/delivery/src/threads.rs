@@ -79,13 +79,14 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
         .clients
         .fetch_add(1, Ordering::Relaxed)
         .is_multiple_of(threads.count);
-    let mut next = Some(Client {
+    // In a box, since the task has room for each place to which it is moved.
+    let mut next = Some(Box::new(Client {
         serving,
         usage: Usage::new(Instant::now(), is_spread, may_join_node),
         conversation: Conversation::default(),
         place: Place::First,
         threads: threads.clone(),
-    });
+    }));
     while let Some(client) = next.take() {
         let (queue, _counted) = match client.place {
             Place::First => {
@@ -169,7 +170,7 @@ struct Client {
 
 impl Client {
     /// Serves the client on this thread. Returns it once it belongs elsewhere; `None` when its connection has ended.
-    async fn serve(mut self, queue: Arc<WakeQueue>) -> Option<Self> {
+    async fn serve(mut self: Box<Self>, queue: Arc<WakeQueue>) -> Option<Box<Self>> {
         // This future stays in one task, so its waker does not change.
         let waker = poll_fn(|context| Poll::Ready(queue.waker(context.waker().clone()))).await;
         let moves = poll_fn(|_| {

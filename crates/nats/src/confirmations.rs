@@ -104,6 +104,10 @@ impl Confirmations {
         {
             ready!(oldest.get_mut().as_mut().poll(context));
             self.leaving.remove(&oldest.remove_entry().0);
+            if self.missing.is_empty() {
+                // An emptied map keeps its last node, and most clients subscribe only once.
+                self.missing = BTreeMap::new();
+            }
         }
         Poll::Ready(())
     }

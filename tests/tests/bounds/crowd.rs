@@ -301,11 +301,13 @@ async fn answers_that_nobody_reads_stay_within_the_budget() {
 }
 
 #[tokio::test]
-async fn an_idle_subscriber_takes_less_than_16_kib() {
+async fn an_idle_subscriber_takes_about_10_kib() {
     const IDLE: usize = 200;
-    for protocol in ["HTTP", "WebSocket", "Phoenix", "NATS"] {
+    // What an earlier crowd frees would be subtracted from the next one.
+    let mut earlier = Vec::new();
+    for (protocol, most_kib) in [("HTTP", 8), ("WebSocket", 10), ("Phoenix", 11), ("NATS", 11)] {
         let server = server().await;
-        let (peak, _crowd) = peak_of(async {
+        let (peak, crowd) = peak_of(async {
             let mut crowd = Vec::new();
             for user in 0..IDLE {
                 crowd.push(Doors::of(&server).subscriber(protocol, user).await);
@@ -319,7 +321,8 @@ async fn an_idle_subscriber_takes_less_than_16_kib() {
             crowd
         })
         .await;
-        assert!(peak / IDLE < 16 * 1024, "{protocol}: {} bytes", peak / IDLE);
+        assert!(peak / IDLE < most_kib * 1024, "{protocol}: {} bytes", peak / IDLE);
+        earlier.push((server, crowd));
     }
 }
 

@@ -17,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::time::{sleep, timeout};
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
@@ -49,11 +50,10 @@ pub(crate) fn serve(
     let address = client.origin();
     let span = tracing::error_span!("client", peer = address);
     let serving = serve_client(client, address, api, idle, is_extra, stop).instrument(span);
-    async move {
-        match is_extra {
-            false => serving.await,
-            true => drop(timeout(EXTRA_TIMEOUT, serving).await),
-        }
+    // An `async` block around it would hold it twice, for each connection.
+    match is_extra {
+        false => Either::Left(serving),
+        true => Either::Right(Box::pin(async { drop(timeout(EXTRA_TIMEOUT, serving).await) })),
     }
 }
 

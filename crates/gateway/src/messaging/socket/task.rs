@@ -104,8 +104,9 @@ impl SocketTask {
         this
     }
 
-    pub(super) async fn run(mut self) {
-        poll_fn(|context| {
+    /// An `async fn` would hold the task twice, for each socket.
+    pub(super) fn run(mut self) -> impl Future<Output = ()> {
+        poll_fn(move |context| {
             may_join_node();
             loop {
                 self.poll_events(context);
@@ -119,7 +120,6 @@ impl SocketTask {
                 }
             }
         })
-        .await;
     }
 
     /// Handles all events that are ready, as far as the socket has capacity.
