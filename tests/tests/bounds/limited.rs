@@ -103,7 +103,7 @@ impl Scene {
 
     /// Each of these users gets a message of 900 kB on a topic of its own, or a gap. It reads slowly until all are published.
     async fn read_steadily(&mut self, protocol: &str, users: usize) -> Vec<Http> {
-        let mut crowd = SteadyCrowd::new();
+        let mut crowd = SteadyCrowd::by(protocol);
         crowd.extend(self.doors.subscribers(protocol, 0..users).await);
         self.publish((0..users).map(|user| Doors::topic(protocol, user)), 900_000)
             .await;
