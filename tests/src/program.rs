@@ -50,6 +50,14 @@ pub fn shell(line: &str) -> Command {
     command
 }
 
+/// Returns a [`shell`] whose script may start nodes. The script has to end with its input. The nodes then end with it, also
+/// after a panic of the test.
+pub fn terminal(script: &str) -> Command {
+    let mut command = shell(&format!("trap 'kill -KILL 0' EXIT\n{script}"));
+    command.process_group(0).stdin(Stdio::piped());
+    command
+}
+
 /// The exit code and output of a command.
 #[derive(Debug)]
 pub struct Finished {

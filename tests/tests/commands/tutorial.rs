@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use bellwether_tests::Lab;
 use bellwether_tests::deadline::patiently;
-use bellwether_tests::program::shell;
+use bellwether_tests::program::terminal;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::markdown::Page;
@@ -40,14 +40,12 @@ async fn type_in(page: &str) {
             first = format!("http://{address}");
         }
     }
-    // The shell ends with its input, also after a panic, and then ends its nodes.
-    let mut terminal = shell("trap 'kill -KILL 0' EXIT; sh 2>&1");
+    let mut terminal = terminal("sh 2>&1");
     terminal
         .current_dir(lab.folder())
         .env("HOME", lab.folder())
         .env("BELLWETHER_NODE", first);
-    terminal.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut terminal = terminal.spawn().unwrap();
+    let mut terminal = terminal.stdout(Stdio::piped()).spawn().unwrap();
     let mut input = terminal.stdin.take().unwrap();
     let mut output = BufReader::new(terminal.stdout.take().unwrap()).lines();
     let mut enter = async |command: &str| {

@@ -2,10 +2,9 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Stdio;
 
 use bellwether_tests::deadline::eventually;
-use bellwether_tests::program::shell;
+use bellwether_tests::program::terminal;
 use bellwether_tests::{Client, Lab, Member};
 use tokio::net::TcpStream;
 use tokio::process::Child;
@@ -84,8 +83,7 @@ impl Start {
             mesh: MESH.map(|_| lab.free_address()),
             http: [first, lab.free_address(), lab.free_address()],
         };
-        // The shell ends with its input, also after a panic, and then ends its nodes.
-        let mut script = "trap 'kill -KILL 0' EXIT\n".to_owned();
+        let mut script = String::new();
         let mut count = 0;
         for command in &self.commands {
             let command = addresses.localise(command);
@@ -100,9 +98,8 @@ impl Start {
         }
         script += "cat";
         println!("{script}");
-        let mut terminal = shell(&script);
+        let mut terminal = terminal(&script);
         terminal.current_dir(lab.folder()).env_remove("XDG_STATE_HOME");
-        terminal.process_group(0).stdin(Stdio::piped());
         let terminal = terminal.spawn().unwrap();
         let mut names = Vec::new();
         for &http in &addresses.http[..count] {
