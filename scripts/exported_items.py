@@ -80,11 +80,19 @@ class Api:
             elif block["trait"] is None:
                 for member in self.parts(part):
                     self.add(member, f"{path}::{self.item(member)['name']}")
-            elif block["blanket_impl"] is None:
+            elif block["blanket_impl"] is None and not self.is_for_other_type(block, place):
                 self.trait_impls.append((path, part))
                 # Such as the `Item` of an iterator.
                 for associated in self.associated_types(part):
                     self.handed_out += self.mentioned(crate, associated)
+
+    def is_for_other_type(self, block: dict, place: Place) -> bool:
+        """Whether a block that rustdoc lists with a type belongs to another one of the workspace, as `From<This> for Other` does.
+
+        Rustdoc lists it with both only while they are in one crate.
+        """
+        path = block["for"].get("resolved_path")
+        return path is not None and self.definition(place[0], path["id"]) not in (None, place)
 
     def add_unexported(self) -> None:
         """Adds the types that programs get a value of, but cannot name."""

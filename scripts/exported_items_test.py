@@ -25,6 +25,8 @@ impl Node {
     pub fn figures(&self) -> below::Figures { loop {} }
     #[doc(hidden)] pub fn internals(&self) -> Internals { Internals }
 }
+pub struct Refused;
+impl From<Refused> for Node { fn from(_: Refused) -> Self { loop {} } }
 pub struct Client;
 impl Client { pub fn forget(&self) {} }
 #[doc(hidden)] pub struct Internals;
@@ -74,6 +76,7 @@ class Rule(unittest.TestCase):
             "{ Up }": "{ Up, Down }",
             "fn probe(&self);": "fn probe(&self); fn name(&self);",
             "Node(u8)": "Node(std::cell::Cell<u8>)",
+            "impl From<Refused> for Node { fn": "impl Node { fn",
             "impl Client {": "impl Client { #[doc(hidden)]",
         }
         expected = [
@@ -81,7 +84,7 @@ class Rule(unittest.TestCase):
             "below::Figures::sent: changed in its declaration",
             "shop::Client::forget: removed",
             "shop::Fault: removed",
-            "shop::Node: changed in the trait Sync",
+            "shop::Node: changed in the trait From, the trait Sync",
             "shop::Node::forget: changed in its declaration",
             "shop::Settings::host: added to an exhaustive list",
             "shop::status::Probe::name: added to an exhaustive list",
@@ -97,6 +100,8 @@ class Rule(unittest.TestCase):
             "{ Full }": "{ Full, Closed }",
             "secret: u8": "secret: u8, pub lost: u64",
             "pub enum State { Up }": "mod state { pub enum State { Up } } pub use state::*;",
+            "pub struct Refused;": "pub use below::Refused;",
+            "pub struct Mesh;": "pub struct Mesh; pub struct Refused;",
             "pub fn mesh(": "pub fn network(",
             "pub fn dial(&self) {}": "",
         }
