@@ -270,7 +270,7 @@ layer! {
         at_restart: true,
     };
 
-    /// URL at which people on other hosts reach this node, such as "https://web-1.example.com:7443", or "off". The
+    /// URL at which people on other hosts reach this node, such as `"https://web-1.example.com:7443"`, or "off". The
     /// node listens at its port, with TLS, and serves only the holders of tokens there. Notifications link to it.
     team_url: String = "off" => team_url {
         at_restart: true,

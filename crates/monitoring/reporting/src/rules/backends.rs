@@ -1,6 +1,6 @@
 //! Which hosts of a service a balancer should use.
 //!
-//! Each node puts an [`Offer`] for each of its services into its profile. A watcher joins these with the members and the silences, which its
+//! Each node puts an `Offer` for each of its services into its profile. A watcher joins these with the members and the silences, which its
 //! own node knows too, so it asks nobody.
 
 use std::collections::BTreeMap;

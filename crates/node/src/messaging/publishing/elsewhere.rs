@@ -38,7 +38,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// refused.
 const JOINED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The result of a [search](Node::search_elsewhere).
+/// The result of a search for a message at the other nodes.
 #[derive(Debug)]
 pub enum Searched {
     /// No other node has the message. It can be published while this is held.
