@@ -18,7 +18,7 @@ use crate::message::{AS_BYTES, AS_TEXT, FAILED_EVENT, Parse, REPORT_FAILURE, as_
 use crate::subscription::Parsed;
 use crate::{
     Adapter, Answers, BackendList, Contender, Cursor, Error, Failures, MemberList, Message, RollCall, Sender,
-    Subscription, Wanted,
+    Subscription, Wanted, known_members,
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -236,7 +236,8 @@ impl Bus {
 
     /// Sends a [request](Self::request) to the selected hosts, and waits for one reply from each, up to the
     /// [time limit](Self::with_timeout). Other hosts do not get it. Ephemeral members are waited for only if they are selected by name
-    /// or tag. It fails if no member is selected, or no program subscribes to the topic.
+    /// or tag. It fails if no member is selected, or no program subscribes to the topic. While the node joins its mesh or is cut off,
+    /// it first waits for the members: up to 5 s, and no longer than the time limit.
     ///
     /// ```no_run
     /// # use bellwether_bus::*;
@@ -529,9 +530,13 @@ impl Bus {
     }
 
     async fn ask_all<T>(&self, hosts: &Hosts, mut request: Draft, parse: Parse<T>) -> Result<Answers<T>, Error> {
-        let listing = async { self.adapter()?.watch_members().await?.try_next().await };
-        let list = timeout(self.timeout, listing).await.unwrap_or(Ok(None))?;
-        let list = list.ok_or_else(|| Error::failed("the node does not list its members"))?;
+        let listing = async {
+            let mut lists = self.adapter()?.watch_members().await?;
+            Ok::<_, Error>(lists.try_next().await?.map(|first| (first, lists)))
+        };
+        let lists = timeout(self.timeout, listing).await.unwrap_or(Ok(None))?;
+        let (first, later) = lists.ok_or_else(|| Error::failed("the node does not list its members"))?;
+        let list = known_members(hosts, first, later, self.timeout).await;
         let mut call = RollCall::new(hosts, &list).ok_or_else(|| Error::failed("no member is selected"))?;
         let mut replies = Vec::new();
         if let Some(terms) = call.terms(self.timeout) {

@@ -10,6 +10,7 @@ mod error;
 mod failures;
 mod gate;
 mod inbox;
+mod known_members;
 mod lock;
 mod message;
 mod roll_call;
@@ -26,6 +27,8 @@ pub use self::cursor::{Cursor, CursorError};
 pub use self::error::Error;
 #[doc(hidden)]
 pub use self::failures::Failures;
+#[doc(hidden)]
+pub use self::known_members::known_members;
 #[doc(hidden)]
 pub use self::lock::{Claim, Contender};
 pub use self::message::Message;

@@ -60,6 +60,13 @@ pub struct RollCall {
 }
 
 impl RollCall {
+    /// Whether a list shows who is selected. That of a node that is cut off or still joins may lack members and their tags.
+    pub fn is_enough(hosts: &Hosts, list: &MemberList) -> bool {
+        let is_only_by_name = !hosts.names().is_empty() && hosts.tags_text().is_none();
+        let runs = |name: &String| list.members.iter().any(|it| it.node.as_str() == name && it.runs());
+        !list.cut_off || (is_only_by_name && hosts.names().iter().all(runs))
+    }
+
     /// Nobody expects an ephemeral member, unless it is named, or runs and is selected by a tag. `None` if nobody is selected.
     pub fn new(hosts: &Hosts, list: &MemberList) -> Option<Self> {
         let is_by_name = !hosts.names().is_empty();
@@ -169,6 +176,10 @@ mod tests {
     }
 
     fn roll_call(hosts: &Hosts) -> Option<RollCall> {
+        RollCall::new(hosts, &list(false))
+    }
+
+    fn list(cut_off: bool) -> MemberList {
         let member = |(name, state, role): (&str, _, &str)| {
             let tags = Tags::from([("role".to_owned(), role.to_owned())]);
             let mut member = WatchedMember::new(node(name), state, ([10, 0, 0, 1], 7400).into(), Epoch(1), tags);
@@ -182,11 +193,26 @@ mod tests {
             ("bob", LifeState::Down, "laptop"),
             ("c", LifeState::Down, "web"),
         ];
-        RollCall::new(hosts, &MemberList::new(members.map(member).into(), false))
+        MemberList::new(members.map(member).into(), cut_off)
     }
 
     fn account(call: &RollCall) -> Vec<String> {
         Vec::from_iter(call.unanswered.iter().map(|(host, why)| format!("{host}: {why}")))
+    }
+
+    #[test]
+    fn the_list_of_a_node_that_is_cut_off_is_enough_only_for_named_hosts_that_run() {
+        let named = |name| Hosts::all().named(name);
+        let selections = [
+            named("b"),
+            named("c"),
+            named("new"),
+            named("b").with_tag("role", "web"),
+            Hosts::all(),
+        ];
+        let enough = |cut_off| selections.each_ref().map(|it| RollCall::is_enough(it, &list(cut_off)));
+        assert_eq!(enough(false), [true; 5]);
+        assert_eq!(enough(true), [true, false, false, false, false]);
     }
 
     #[test]

@@ -223,6 +223,28 @@ async fn a_request_to_all_names_each_host_that_has_not_answered() {
 }
 
 #[tokio::test]
+async fn a_request_to_all_waits_for_its_node_to_join_and_says_so_if_it_does_not() {
+    let lab = Lab::default();
+    let asker = lab.node("asker").seed(lab.free_address()).start().await;
+    let mut own = Running::start(&lab, &asker, "reply events own --echo");
+    own.until("subscribed").await;
+    let alone = asker.run("request events own hello --all --timeout 1s").await;
+    alone.expect(1, &["may not know all hosts"]);
+    assert_eq!(alone.stdout, "asker: hello\n");
+
+    let settings = lab.write("web.toml", "[tags]\nrole = 'web'");
+    let web = lab.node("web").config(&settings).start().await;
+    let mut reply = Running::start(&lab, &web, "reply events v --echo");
+    reply.until("subscribed").await;
+    let new = lab.node("new").seed(web.mesh()).start().await;
+    let joining = new
+        .run("request events v hello --all --tag role=web --timeout 10m")
+        .await;
+    joining.expect(0, &[]);
+    assert_eq!(joining.stdout, "web: hello\n");
+}
+
+#[tokio::test]
 async fn a_request_runs_only_on_selected_hosts_unless_their_nodes_are_of_the_last_release() {
     let lab = Lab::default();
     let a = lab.node("a").start().await;

@@ -189,6 +189,24 @@ async fn a_host_that_was_called_down_does_not_run_the_request_if_it_returns_in_t
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_to_all_at_a_node_that_has_just_restarted_reaches_the_selected_hosts() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    let responder = Responder::default();
+    let _running = responder.start(fleet.node(2).bus()).await;
+    sleep(2 * HEALED_WITHIN).await;
+    fleet.stop(3).await;
+    fleet.start(3).await;
+    let named = Hosts::all().named("n2");
+    let answers = fleet
+        .node(3)
+        .bus()
+        .request_all::<bool>(&named, "deploy", &1)
+        .await
+        .unwrap();
+    assert!(answers.is_complete() && answers.replies.len() == 1, "{answers:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_that_a_restarted_node_cannot_reach_is_listed_as_down() {
     let mut fleet = Fleet::of(&[""; 3]).await;
     sleep(2 * HEALED_WITHIN).await;

@@ -1,10 +1,11 @@
 //! `bellwether request --all`: expects one reply from each selected member.
 
-use bellwether_client::bus::{FAILED_EVENT, RollCall};
+use bellwether_client::bus::{FAILED_EVENT, RollCall, known_members};
 use bellwether_client::{Client, Draft, Message, RequestError};
 use bellwether_message::Hosts;
 use bellwether_message::views::member_list::MemberList;
 use bellwether_message::views::roster::ListedMember;
+use futures_util::stream;
 use tokio::time::Instant;
 
 use super::{Request, write_payload};
@@ -17,8 +18,11 @@ const WITHHOLDS_NOTHING: &str = "0.9.";
 impl Request {
     pub(super) async fn ask_all(&self, client: &Client, mut request: Draft) -> Result<(), Failure> {
         let hosts = self.tags.among(&self.hosts);
-        let list = client.watch_list::<MemberList>("/v1/watch/members").await?.next().await;
-        let Some(mut call) = RollCall::new(&hosts, &list.map_err(anyhow::Error::new)?) else {
+        let mut watch = client.watch_list::<MemberList>("/v1/watch/members").await?;
+        let first = watch.next().await.map_err(anyhow::Error::new)?;
+        let later = stream::unfold(watch, async |mut watch| Some((watch.next().await, watch)));
+        let list = known_members(&hosts, first, later, self.timeout).await;
+        let Some(mut call) = RollCall::new(&hosts, &list) else {
             return Err(Failure::new("no member is selected").hint("`bellwether members` lists them, with their tags."));
         };
         if let Some(terms) = call.terms(self.timeout) {
