@@ -138,7 +138,9 @@ async fn the_runbook_locks_out_a_stolen_host_that_is_still_connected() {
         eventually("web4 is forgotten", async || node.member("web4").await.is_none()).await;
     }
 
-    let late = "rm web3/off; export BELLWETHER_DATA_DIR=.; ssh web3 sudo bellwether keys replace < next-secret";
+    // Without its node, the command tries the default address. Here, that may have a node which is not of this test.
+    let late = "rm web3/off; export BELLWETHER_DATA_DIR=. BELLWETHER_NODE=$(cat web3/url)
+        ssh web3 sudo bellwether keys replace < next-secret";
     run(&lab, SSH, late).await.expect(0, &["the node is stopped"]);
     nodes.push(node(&lab, "web3", "bellwether").seed(nodes[0].mesh()).start().await);
     wait_until_linked(&nodes).await;
