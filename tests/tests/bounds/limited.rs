@@ -16,7 +16,8 @@ use tokio::time::sleep;
 use crate::MIB;
 use crate::clients::{Http, NatsClient};
 use crate::crowd::Doors;
-use crate::paces::{END, SteadyCrowd, WITNESS_BYTES};
+use crate::paces::WITNESS_BYTES;
+use crate::steady_crowd::{END, SteadyCrowd};
 
 /// The limits, each with the number of subscribers that it must admit.
 const LIMITS: [(usize, usize); 2] = [(256 * MIB, 2_500), (1024 * MIB, 12_500)];

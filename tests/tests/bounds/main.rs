@@ -22,6 +22,7 @@ mod retrying;
 mod senders;
 mod server;
 mod shippers;
+mod steady_crowd;
 mod unread;
 mod users;
 

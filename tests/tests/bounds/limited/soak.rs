@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::{LIMITS, under, under_limits};
-use crate::paces::SteadyCrowd;
 use crate::retrying::Worker;
+use crate::steady_crowd::SteadyCrowd;
 
 #[tokio::test]
 async fn a_few_clients_stall_on_much() {
